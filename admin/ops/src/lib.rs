@@ -18,12 +18,14 @@
 //! | [`records`] | see what has happened |
 //! | [`judge`] | find what is wrong, or would fail next |
 //! | [`workloads`] | manage applications, databases and volumes |
-//! | [`recovery`] | restore a backup, undo a change, abandon a node; prove the failover |
+//! | [`recovery`] | restore a backup, undo a change, abandon a node |
+//! | [`drill`] | prove the failover |
 
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
 
 pub mod configure;
+pub mod drill;
 pub mod fence;
 pub mod judge;
 pub mod operate;

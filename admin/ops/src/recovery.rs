@@ -6,5 +6,4 @@ pub mod abandon;
 pub mod agent_state;
 pub mod backup;
 pub mod expected_data;
-pub mod failover_drill;
 pub mod undo;

@@ -1,6 +1,18 @@
-//! The transient attribute in which a member reports a resource that keeps failing soon after it has started.
+//! What it means that a resource keeps dying, and the transient attribute in which a member reports that.
+//!
+//! The evidence, the drill, health and the restarts of containers all judge by these limits.
+
+use std::time::Duration;
 
 use crate::base_name;
+
+/// A death within this time of the start means that the start has not worked. A server whose port is taken, or whose
+/// certificate is bad, often exits only then. Docker has the same limit.
+pub const PROBATION: Duration = Duration::from_secs(10);
+/// A resource that has run for this time has ended its streak of failures.
+pub const STEADY_AFTER: Duration = Duration::from_secs(60);
+/// A streak of so many failures is a loop. Fewer are common while a dependency is starting.
+pub const LOOP_FAILURES: u64 = 5;
 
 /// The prefix of the attribute's name, which a resource's id follows. The value lists `NODE=FAILURES` for the
 /// member itself, and for the remote nodes that it is connected to.

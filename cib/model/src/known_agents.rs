@@ -114,6 +114,8 @@ pub enum Circumstance {
     Cloned(bool),
     /// A partition without quorum stops its resources.
     StopsWithoutQuorum,
+    /// This host cannot resolve the name of some node.
+    NodeNamesUnresolved,
 }
 
 /// What ends a [`Danger`].
@@ -238,6 +240,7 @@ const AGENTS: &[KnownAgent] = {
         KnownAgent {
             program: Some("bin"),
             file: Some("config"),
+            dangers: REDIS,
             rejoining: Always,
             ..validating(daemon("redis", &["redis-server", "redis"]))
         },
@@ -382,6 +385,15 @@ const FILESYSTEM: &[Danger] = &[
         fix: Fix::Set("run_fsck=no"),
     },
 ];
+
+const REDIS: &[Danger] = &[Danger {
+    conditions: &[Circumstance::Cloned(true), Circumstance::NodeNamesUnresolved],
+    effect: "the agent replicates by node name, but this host cannot resolve the names of all nodes, so a failover \
+             would promote an empty replica",
+    fix: Fix::Repair(
+        "add each node's name to /etc/hosts on all nodes, while the node with the data is the primary",
+    ),
+}];
 
 const MARIADB: &[Danger] = &[Danger {
     conditions: &[],

@@ -1,113 +1,170 @@
-//! `systole stonith drill`: fences a node as a planned test, and tracks overdue drills.
+//! `systole drill`: proves the failover, and shows the last result.
 
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use admin_base::dates::Date;
-use admin_ops::fence::drill;
-use anyhow::{bail, ensure};
-use common_text::command;
+use admin_ops::drill::{self, Preview, Report, Scope, Verdict};
+use admin_ops::shared::edit::no_such;
+use admin_ops::{Cluster, ErrorKind};
+use common_text::single_line;
 use crm_api::exit;
+use nix::sys::signal::{SigSet, Signal};
 
 use crate::apply::prompt_yes_no;
-use crate::print_list;
+use crate::outcome::DECLINED;
+use crate::print_json;
 use crate::session::Session;
 
 #[derive(clap::Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Args {
-    /// The node to fence (default: show each node's last drill and whether it is overdue)
+    #[command(subcommand)]
+    verb: Option<Verb>,
+    /// Also kill each service, test each node's fencing, and power off and cut off each active node
+    #[arg(long)]
+    hard: bool,
+    /// Also have a person pull the network cables and the power cords of each active node
+    #[arg(long)]
+    guided: bool,
+    /// Only this resource, with all that must run on the same node
+    #[arg(long, value_name = "RESOURCE")]
+    service: Option<String>,
+    /// Only moves from and to this node, and only its failure
+    #[arg(long, value_name = "NODE")]
     node: Option<String>,
+    /// Your own test, which must exit with 0 while the services work. A node runs it as root, again and again
+    #[arg(long, value_name = "COMMAND", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    probe: Option<String>,
+    /// The time limit for a recovery, and for the return of a node
+    #[arg(long, value_name = "SECONDS", default_value_t = drill::DEFAULT_TIMEOUT.as_secs(),
+        value_parser = clap::value_parser!(u64).range(10..=drill::TIMEOUT_MAX.as_secs()))]
+    timeout: u64,
+    /// Only show the steps, with the forecast for each
+    #[arg(long)]
+    dry_run: bool,
     /// Do not ask for confirmation
-    #[arg(long, requires = "node")]
+    #[arg(long)]
     yes: bool,
-    /// Number of days after which a drill is overdue
-    #[arg(long, value_name = "DAYS", default_value_t = drill::EVERY_DAYS)]
-    every: u32,
-    /// Timeout in seconds for the node to hand over its resources, and to rejoin
-    #[arg(long, value_name = "SECONDS", default_value_t = drill::DEFAULT_TIMEOUT.as_secs())]
-    wait: u64,
 }
 
-/// Runs a drill, or lists the latest ones. The exit status indicates whether one is overdue.
+#[derive(clap::Subcommand)]
+enum Verb {
+    /// Show the result of the last drill
+    ///
+    /// The exit status is 0 if it has passed, 1 if not, and 105 if there has been none.
+    Report {
+        /// Print one page of HTML that needs no other file
+        #[arg(long)]
+        html: bool,
+    },
+}
+
 pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
-    if let Some(node) = &args.node {
-        session.must_not_preview()?;
-        return execute(session, node, args).map(|()| exit::OK);
+    if let Some(Verb::Report { html }) = args.verb {
+        return show_last(session, html);
     }
-    let all = drill::last(&session.cib()?, args.every);
-    print_list(session.json, &all, |last| {
-        let at = last.at_s.map_or_else(String::new, |at_s| Date::local(at_s).text(true) + " ");
-        let result = last.result.as_deref().unwrap_or("never");
-        let node = &last.node;
-        let due = if last.overdue {
-            format!(" - overdue: {}", command!("systole stonith drill {}", node).bare())
-        } else {
-            String::new()
-        };
-        format!("{node:<20} {at}{result}{due}")
+
+    let scope = Scope {
+        service: args.service.clone(),
+        node: args.node.clone(),
+        is_hard: args.hard,
+        is_guided: args.guided,
+        command: args.probe.clone(),
+        timeout_s: args.timeout,
+    };
+    let policy = session.consent(Duration::ZERO);
+    let preview = drill::preview(session, &scope, policy)?;
+
+    if !session.json {
+        outln!("{preview}");
+    }
+    if args.dry_run {
+        if session.json {
+            print_json(&preview);
+        }
+        return Ok(exit::OK);
+    }
+    if !args.yes && !is_confirmed(session, &preview)? {
+        return Ok(DECLINED);
+    }
+
+    let json = session.json;
+    cancel_on_signal(json)?;
+    if !json {
+        outln!("");
+    }
+    let report =
+        drill::run(session, preview, policy, |step| progress!(json, "{}", single_line(step)))?;
+    if !json {
+        outln!("");
+    }
+    Ok(print_report(&report, json))
+}
+
+fn is_confirmed(session: &Session, preview: &Preview) -> anyhow::Result<bool> {
+    if session.json || !std::io::stdin().is_terminal() {
+        return Err(ErrorKind::Usage
+            .error("not a terminal: use --yes to run the drill without confirmation"));
+    }
+    prompt_yes_no(&preview.question())
+}
+
+/// The first Ctrl-C stops the drill, and the command then follows its way back. The second one leaves it to the cluster.
+///
+/// The command is also ended by SIGHUP and SIGTERM, but the drill goes on: it causes both itself, when it restarts the
+/// host of this command, or moves the address of its SSH session.
+fn cancel_on_signal(json: bool) -> anyhow::Result<()> {
+    let signals = SigSet::from_iter([Signal::SIGINT]);
+    signals.thread_block()?;
+
+    std::thread::spawn(move || {
+        if signals.wait().is_ok() {
+            let connected =
+                admin_base::client::connect().map(Cluster::over).map_err(anyhow::Error::from);
+            match connected.and_then(|mut cluster| drill::cancel(&mut cluster)) {
+                Ok(true) => {
+                    progress!(
+                        json,
+                        "Interrupted: the cluster puts the services back. Press Ctrl-C again to leave it to that."
+                    );
+                    let _ = signals.wait();
+                }
+                Ok(false) => {}
+                Err(error) => errln!(
+                    "systole: the drill could not be stopped: {error:#}; see 'systole procedure list'"
+                ),
+            }
+        }
+        std::process::exit(128 + Signal::SIGINT as i32);
     });
-    Ok(if all.iter().any(|last| last.overdue) { exit::DEGRADED } else { exit::OK })
+    Ok(())
 }
 
-fn execute(session: &mut Session, node: &str, args: &Args) -> anyhow::Result<()> {
-    drill::check(session, node)?;
-    if !args.yes && !is_confirmed(session, node, "fencing")? {
-        bail!("nothing was changed");
+fn show_last(session: &mut Session, html: bool) -> anyhow::Result<i32> {
+    if html && session.json {
+        return Err(ErrorKind::Usage.error("--html and --json cannot be used together"));
     }
-    confirmed(session, node, Duration::from_secs(args.wait))?;
-    crate::pair::offer_margin(session, false)
+    let none = || {
+        no_such("there has been no drill; see its steps with 'systole drill --dry-run'".to_owned())
+    };
+    let report = drill::last(session)?.ok_or_else(none)?;
+
+    if html {
+        outln!("{}", report.to_html());
+        return Ok(status_of(&report));
+    }
+    Ok(print_report(&report, session.json))
 }
 
-/// Runs a drill that the user has confirmed.
-pub(crate) fn confirmed(
-    session: &mut Session,
-    node: &str,
-    max_wait: Duration,
-) -> anyhow::Result<()> {
-    let json = session.json;
-    let consent = session.consent(Duration::ZERO);
-    let passed =
-        drill::execute(session, node, max_wait, consent, |text| progress!(json, "{text}"))?;
-    print_passed(json, node, "fenced", passed);
-    Ok(())
-}
-
-pub(crate) fn of_watchdog(
-    session: &mut Session,
-    node: &str,
-    is_agreed: bool,
-    max_wait: Duration,
-) -> anyhow::Result<()> {
-    session.must_not_preview()?;
-    drill::check_watchdog(session, node)?;
-    ensure!(is_agreed || is_confirmed(session, node, "its watchdog")?, "nothing was changed");
-
-    let json = session.json;
-    let consent = session.consent(Duration::ZERO);
-    let passed =
-        drill::expire_watchdog(session, node, max_wait, consent, |text| progress!(json, "{text}"))?;
-    print_passed(json, node, "reset by its watchdog", passed);
-    Ok(())
-}
-
-fn print_passed(json: bool, node: &str, how: &str, passed: drill::DrillTimings) {
-    let (fenced, back) = (passed.fenced.as_secs_f64(), passed.back.as_secs_f64());
+fn print_report(report: &Report, json: bool) -> i32 {
     if json {
-        let result = serde_json::json!({
-            "node": node, "passed": true, "fenced_after_s": fenced, "back_after_s": back
-        });
-        outln!("{result}");
+        print_json(report);
     } else {
-        outln!(
-            "The drill passed: {node} was {how} after {fenced:.1} s and rejoined {back:.1} s later"
-        );
+        outln!("{report}");
     }
+    status_of(report)
 }
 
-fn is_confirmed(session: &Session, node: &str, means: &str) -> anyhow::Result<bool> {
-    ensure!(
-        !session.json && std::io::stdin().is_terminal(),
-        "not a terminal: use --yes to fence {node} without confirmation"
-    );
-    prompt_yes_no(&format!("Move all resources off {node} and restart it by {means}?"))
+fn status_of(report: &Report) -> i32 {
+    if report.verdict == Verdict::Passed { exit::OK } else { exit::ERROR }
 }

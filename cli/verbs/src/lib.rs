@@ -60,7 +60,7 @@ mod drill;
 mod editor;
 mod examples;
 mod explain;
-mod failover_drill;
+mod fence_drill;
 mod force;
 mod health;
 mod help;
@@ -265,7 +265,7 @@ enum Noun {
     /// Each step has a forecast, is measured from another node, and ends when the cluster is redundant again. The drill
     /// stops at the first surprise, and puts the services back. The exit status is 0 if it has passed, 1 if it has
     /// failed, and 107 if it was refused.
-    Drill(failover_drill::Args),
+    Drill(drill::Args),
     /// Apply a configuration file, after previewing its effects
     Apply(apply::Args),
     /// Confirm a change made with --confirm-within
@@ -538,7 +538,7 @@ fn dispatch(cli: Cli, options: Options, tools: &ToolTables) -> Result<i32, Binar
             open().and_then(|mut s| audit::run(&mut s, &args))
         }
         Noun::Stonith(stonith::Verb::Drill(args)) => {
-            open().and_then(|mut s| drill::run(&mut s, &args))
+            open().and_then(|mut s| fence_drill::run(&mut s, &args))
         }
         Noun::Stonith(verb) => {
             offline_or_connected(verb.run_offline(cli.json).map_err(Noun::Stonith))
@@ -546,7 +546,7 @@ fn dispatch(cli: Cli, options: Options, tools: &ToolTables) -> Result<i32, Binar
         Noun::App(verb) => open().and_then(|mut s| app::run(&mut s, verb)),
         Noun::Database(verb) => open().and_then(|mut s| database::run(&mut s, verb)),
         Noun::Readiness(args) => open().and_then(|mut s| readiness::run(&mut s, &args)),
-        Noun::Drill(args) => open().and_then(|mut s| failover_drill::run(&mut s, &args)),
+        Noun::Drill(args) => open().and_then(|mut s| drill::run(&mut s, &args)),
         Noun::Verify(args) => open().and_then(|mut s| verify::run(&mut s, &args)),
         Noun::Edit(asking) => open().and_then(|mut s| config::edit(&mut s, &asking)),
         Noun::Apply(args) => open().and_then(|mut s| apply::run(&mut s, &args)),

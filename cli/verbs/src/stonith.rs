@@ -25,7 +25,7 @@ use crate::listing;
 use crate::outcome::DECLINED;
 use crate::preview::paragraphs;
 use crate::session::Session;
-use crate::{agents, audit, drill, objects, print_done, print_list, watchdog};
+use crate::{agents, audit, fence_drill, objects, print_done, print_list, watchdog};
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
@@ -106,7 +106,7 @@ pub(crate) enum Verb {
     /// failures
     Audit(audit::Args),
     /// Test fencing by moving a node's resources away and fencing it, or show which nodes are due for a test
-    Drill(drill::Args),
+    Drill(fence_drill::Args),
 }
 
 #[derive(Subcommand)]
@@ -217,7 +217,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         }
         Verb::History { clear: false } => history(session),
         Verb::Readiness => show_readiness(session),
-        Verb::Drill(args) => drill::run(session, &args).map(|_| ()),
+        Verb::Drill(args) => fence_drill::run(session, &args).map(|_| ()),
         Verb::Audit(args) => audit::run(session, &args).map(|_| ()),
     }
 }

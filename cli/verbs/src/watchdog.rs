@@ -75,7 +75,7 @@ pub(crate) fn run(session: &mut Session, verb: &Verb) -> anyhow::Result<()> {
         }
         Verb::Status => status(session),
         Verb::Drill { node, yes, wait } => {
-            crate::drill::of_watchdog(session, node, *yes, Duration::from_secs(*wait))
+            crate::fence_drill::of_watchdog(session, node, *yes, Duration::from_secs(*wait))
         }
     }
 }

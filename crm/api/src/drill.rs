@@ -22,6 +22,8 @@ pub enum Order {
         node: String,
         device: String,
     },
+    /// What the drill has shown of the services, in the order of its steps.
+    Found(Vec<crm_readiness::DrillFinding>),
 }
 
 /// What a node does to itself.

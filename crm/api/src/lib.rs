@@ -203,7 +203,7 @@ pub enum Request {
     DetailedProspects,
     /// Put an [`inquiry::Question`] to the members.
     Inquire(inquiry::Encoded),
-    /// The members' records of starts, which complete [`Request::FailoverChecks`].
+    /// Fallback for 0.6.0: what its tools ask instead of [`Request::Evidence`].
     Starts,
     /// The operator says that the cause of failed starts is repaired, so that they no longer count against a node.
     ForgetFailedStarts {
@@ -216,6 +216,8 @@ pub enum Request {
     SubscribeToAlerts,
     /// A step of a failover drill. Only the DC makes this request, and no tool may.
     Drill(drill::Order),
+    /// The members' records of evidence, which complete [`Request::FailoverChecks`].
+    Evidence,
 }
 
 /// A tool's command about a procedure: planned work of several steps, which the cluster carries
@@ -343,6 +345,8 @@ pub enum Response {
     Answers(Vec<(String, Result<inquiry::Encoded, inquiry::Silence>)>),
     /// Answer to [`Request::Starts`], by the name of the member that keeps the records.
     Starts(BTreeMap<String, crm_readiness::Starts>),
+    /// Answer to [`Request::Evidence`], likewise.
+    Evidence(BTreeMap<String, crm_readiness::Records>),
 }
 
 /// Whether a change of the CIB would violate a hold or a disruption limit, or endanger the copies

@@ -62,9 +62,9 @@ use crate::statistics::Durations;
 use crate::storage::archive::Archive;
 use crate::storage::attributes::AttributeFile;
 use crate::storage::cib::CibFiles;
+use crate::storage::evidence::EvidenceFile;
 use crate::storage::incidents::Incidents;
 use crate::storage::last_standing::LastStandingFile;
-use crate::storage::starts::StartsFile;
 use crate::{Options, ipc};
 use ignored_settings::IgnoredSettings;
 use load::LoadMeter;
@@ -144,7 +144,7 @@ struct Daemon {
     agents: Agents,
     vips: Vips,
     readiness: readiness::ReadinessJobs,
-    starts: StartsFile,
+    evidence: EvidenceFile,
     examinations: examinations::Examinations,
     remote_nodes: RemoteNodes,
     clock: Clock,

@@ -4,6 +4,7 @@ pub(crate) mod archive;
 pub(crate) mod attributes;
 pub(crate) mod cib;
 mod directory;
+pub(crate) mod evidence;
 pub(crate) mod history;
 pub(crate) mod incidents;
 pub(crate) mod last_run;
@@ -11,7 +12,6 @@ pub(crate) mod last_standing;
 mod lines_backwards;
 pub(crate) mod lock;
 pub(crate) mod scheduler_inputs;
-pub(crate) mod starts;
 
 /// The limit for reading a file of the history or the incident log, in bytes. Only damage makes one this large.
 const RECORD_FILE_MAX: u64 = 64 << 20;

@@ -119,11 +119,6 @@ impl Record {
         self.action.cuts_off()
     }
 
-    /// Whether an operator has confirmed that the target is down.
-    pub fn is_by_operator(&self) -> bool {
-        self.device.as_deref() == Some(MANUAL)
-    }
-
     /// Whether the result comes from a device, and not from an operator or a refusal.
     pub(crate) fn is_by_device(&self) -> bool {
         self.device.as_deref().is_some_and(|device| device != MANUAL)

@@ -1,4 +1,4 @@
-//! Draws up the plan of a failover drill. The DC carries it out: see [`crm_procedures::kinds::failover_drill`].
+//! Draws up the plan of a failover drill. The DC carries it out: see [`crm_procedures::kinds::drill`].
 //!
 //! The gentle steps come first, and take each service to each node that may have to run it, and back. A hard drill goes
 //! on with kills, with a test of each node's fencing while it is drained, and with the failures of the active nodes.
@@ -12,17 +12,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use cib_model::known_agents::{self, AgentKind};
 use crm_api::inquiry::Listener;
 use crm_procedures::edit;
-use crm_procedures::guard::{Loss, Scenario};
-use crm_procedures::kinds::drill::{DrillResult, WATCHDOG_ATTRIBUTE};
-use crm_procedures::kinds::failover_drill::{
+use crm_procedures::kinds::drill::{
     Event, Method, Obstacle, PROBES_MAX, Plan, Probe, STEPS_MAX, Unit,
 };
+use crm_procedures::kinds::fence_drill::{DrillResult, WATCHDOG_ATTRIBUTE};
 use crm_scheduler::overview::{NodeSort, RscView};
 
 use self::exemptions::Exemptions;
 use self::units::Members;
 use crate::failover::{Candidate, Survey};
-use crate::guard::expectation;
+use crate::forecast::{self, Kind, expectation};
 use crate::names::joined;
 use crate::state::ClusterState;
 
@@ -134,11 +133,9 @@ pub fn plan(
 fn displaced(cluster: &ClusterState, victims: &BTreeSet<String>) -> BTreeSet<String> {
     let mut services = BTreeSet::new();
     for node in victims {
-        let drain = Scenario::Change(edit::standby(&cluster.cib, node, true));
-        let loss = Scenario::Loss { node: node.clone(), loss: Loss::SwitchedOff };
-
-        for scenario in [drain, loss] {
-            let expectation = expectation::of(cluster, &scenario).unwrap_or_default();
+        let drain = forecast::Event::Drain { node: node.clone() };
+        for event in [drain, forecast::Event::loss(Kind::SwitchedOff, [node])] {
+            let expectation = expectation(cluster, &event).unwrap_or_default();
             services.extend(expectation.successors.into_keys());
         }
     }
@@ -187,9 +184,9 @@ impl Planner<'_> {
     }
 
     /// Adds a remark if one of the nodes that a failure may cost must not fail.
-    fn may_fail(&mut self, node: &str, loss: Loss) -> bool {
-        let scenario = Scenario::Loss { node: node.to_owned(), loss };
-        let mut lost = expectation::of(self.cluster, &scenario).unwrap_or_default().lost;
+    fn may_fail(&mut self, node: &str, kind: Kind) -> bool {
+        let loss = forecast::Event::loss(kind, [node]);
+        let mut lost = expectation(self.cluster, &loss).unwrap_or_default().lost;
         lost.insert(node.to_owned());
 
         for node in lost {
@@ -339,18 +336,18 @@ impl Planner<'_> {
         for node in victims {
             let mut failures = Vec::new();
             if self.scope.is_hard {
-                failures.push((Event::PowerOff { node: node.clone() }, Loss::SwitchedOff));
+                failures.push((Event::PowerOff { node: node.clone() }, Kind::SwitchedOff));
                 if !self.cluster.is_on_corosync {
-                    failures.push((Event::CutOff { node: node.clone() }, Loss::CutOff));
+                    failures.push((Event::CutOff { node: node.clone() }, Kind::CutOff));
                 }
             }
             if self.scope.is_guided {
-                failures.push((Event::PullCables { node: node.clone() }, Loss::CutOff));
-                failures.push((Event::PullCords { node: node.clone() }, Loss::LostPower));
+                failures.push((Event::PullCables { node: node.clone() }, Kind::CutOff));
+                failures.push((Event::PullCords { node: node.clone() }, Kind::LostPower));
             }
 
-            for (failure, loss) in failures {
-                if self.may_fail(node, loss) {
+            for (failure, kind) in failures {
+                if self.may_fail(node, kind) {
                     self.plan.events.push(failure);
                     self.add_return(node);
                 }

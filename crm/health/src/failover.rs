@@ -21,6 +21,7 @@ use crm_readiness::{Check, Results};
 use crm_scheduler::overview::overview;
 
 pub use evidence::{Evidence, definition};
+pub(crate) use evidence::{describe, records};
 pub use preview::doubtful_starts;
 pub(crate) use requirements::is_container;
 pub(crate) use survey::recorded;

@@ -1,10 +1,10 @@
-//! What a failure would do to each service.
+//! What an [`Event`] would do to each service. No other module runs the scheduler for a supposed failure.
 //!
 //! The forecast has no opinion of its own. For the nodes that are left, it asks in turn:
 //!
 //! 1. the vote counter, whether and when they have quorum (`votes`);
 //! 2. each workload's election, whether its data is still there (`data`);
-//! 3. the scheduler, for the plan that the DC would get (`plans`);
+//! 3. the scheduler, for the plan that the DC would get (`plans`), with the events that lose no node (`incidents`);
 //! 4. the fencer's prospects, whether and when each fence of that plan succeeds (`fences`).
 //!
 //! It then follows the plan's actions (`execution`), and sees which services are served in the end (`side`). An
@@ -18,7 +18,9 @@
 mod causes;
 mod data;
 mod execution;
+mod expectation;
 mod fences;
+mod incidents;
 mod inheritance;
 mod notes;
 mod outcome;
@@ -26,6 +28,7 @@ mod placement;
 mod plans;
 mod side;
 mod sites;
+mod suppose;
 pub mod table;
 mod ties;
 mod votes;
@@ -36,11 +39,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crm_fencer::prospect::Power;
-use crm_procedures::kinds::failover_drill::report::Report;
+pub use crm_procedures::event::{Event, Kind, Loss};
 use crm_scheduler::Change;
 
 pub(crate) use self::causes::remedy_for_quorum;
 pub use self::execution::Durations;
+pub(crate) use self::expectation::expectation;
+use self::incidents::Incidents;
 use self::inheritance::Inheritance;
 pub use self::outcome::{Cause, Delay, Need, Outcome};
 pub(crate) use self::placement::Placement;
@@ -63,45 +68,16 @@ impl Effort {
     pub const UNLIMITED: Effort = Effort(usize::MAX);
 }
 
-/// Something that happens to some nodes at once.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
-    pub kind: Kind,
-    pub nodes: BTreeSet<String>,
-}
-
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, utoipa::ToSchema,
-)]
-#[serde(rename_all = "kebab-case")]
-#[schema(as = FailureKind)]
-pub enum Kind {
-    /// Their fence devices work, and read them as off.
-    SwitchedOff,
-    /// They reach neither the other nodes nor the witness, but still the fence devices and their clients.
-    CutOff,
-    /// Their BMCs lose power with them.
-    LostPower,
-    /// Nobody reaches the witness. Any nodes lose power with it.
-    WitnessLost,
-    /// They and the other members lose each other, and nothing else. A witness chooses one side.
-    Split,
-}
-
-impl Failure {
-    pub fn new<T: AsRef<str>>(kind: Kind, nodes: impl IntoIterator<Item = T>) -> Failure {
-        Failure { kind, nodes: nodes.into_iter().map(|node| node.as_ref().to_owned()).collect() }
-    }
-}
-
-/// The answer for one failure.
+/// The answer for some events.
 #[derive(Clone, Debug)]
 pub struct Outlook<'a> {
     /// Of the services that run now, in the order of the configuration.
     pub fates: Vec<Fate<'a>>,
     /// The nodes that the cluster goes on without. After a split, they need not be those that the failure names.
     pub lost: BTreeSet<String>,
-    /// The lost nodes that could not be fenced.
+    /// The other nodes that the cluster would fence.
+    pub fenced: Vec<String>,
+    /// The nodes that could not be fenced.
     pub unfenced: Vec<(String, Cause)>,
     /// What the cluster would do.
     pub changes: Rc<[Change]>,
@@ -141,9 +117,8 @@ pub struct Forecast<'a> {
     plans_left: Cell<usize>,
     /// `None` inside if no effort was left to plan them.
     stakes: OnceCell<Option<crm_graph::Stakes>>,
-    assumes_starts: bool,
-    /// See [`Report::unserved`].
-    unserved: BTreeSet<(String, String)>,
+    /// See [`Forecast::for_planned_work`].
+    is_for_planned_work: bool,
 }
 
 impl<'a> Forecast<'a> {
@@ -163,15 +138,15 @@ impl<'a> Forecast<'a> {
             inheritance: OnceCell::new(),
             plans: RefCell::default(),
             stakes: OnceCell::new(),
-            assumes_starts: false,
-            unserved: Report::read(&cluster.cib).map(|report| report.unserved).unwrap_or_default(),
+            is_for_planned_work: false,
             plans_left: Cell::new(effort.0 / (view.resources.len() * view.nodes.len()).max(1)),
         }
     }
 
-    /// Takes it for granted that a service starts on a node without a known defect, as after a drill's gentle steps.
-    pub(crate) fn assuming_starts(self) -> Forecast<'a> {
-        Forecast { assumes_starts: true, ..self }
+    /// For the guard and the drill, to whom a lack of evidence is no objection. Unless a node is lost, the plan is exactly
+    /// the DC's, which does not avoid the nodes that are not ready.
+    pub(crate) fn for_planned_work(cluster: &'a ClusterState) -> Forecast<'a> {
+        Forecast { is_for_planned_work: true, ..Forecast::new(cluster, Effort::UNLIMITED) }
     }
 
     /// Replaces the times of operations. The CIB has only the latest ones.
@@ -186,22 +161,6 @@ impl<'a> Forecast<'a> {
     /// Whether the timers are known. They are not for a file, or on a remote node.
     pub fn has_timers(&self) -> bool {
         self.cluster.prospects.is_some()
-    }
-
-    /// Those of these nodes that the other members could not fence while they are running.
-    pub fn unfenced(&self, nodes: &[String]) -> Vec<(String, Cause)> {
-        let partition =
-            self.votes.partition(&nodes.iter().map(String::as_str).collect(), true, Power::On);
-        let detection = self.fences.detection_times(&self.votes, &partition);
-
-        let mut found = Vec::new();
-        for node in nodes {
-            if let Err(failure) = self.fences.fence(&self.votes, &partition, detection, node, None)
-            {
-                found.push((node.clone(), causes::unfenced(self, node, Some(failure))));
-            }
-        }
-        found
     }
 
     /// The members of the ring, including those that only vote.
@@ -219,12 +178,21 @@ impl<'a> Forecast<'a> {
         self.votes.has_witness()
     }
 
-    /// What the failure would do.
-    pub fn after(&self, failure: &Failure) -> Outlook<'a> {
-        let rest = match failure.kind {
-            Kind::Split if self.has_witness() => self.split_before_witness(failure),
-            Kind::Split | Kind::CutOff => self.split(Side::after(self, failure)),
-            Kind::SwitchedOff | Kind::LostPower | Kind::WitnessLost => Side::after(self, failure),
+    /// What these events would do together. At most one of them is the loss of nodes.
+    pub fn after(&self, events: &[Event]) -> Outlook<'a> {
+        let incidents = Incidents::of(self, events);
+        let loss = events.iter().find_map(|event| match event {
+            Event::Loss(loss) => Some(loss),
+            _ => None,
+        });
+        let Some(loss) = loss else { return self.without_loss(&incidents) };
+
+        let rest = match loss.kind {
+            Kind::Split if self.has_witness() => self.split_before_witness(loss),
+            Kind::Split | Kind::CutOff => self.split(Side::after(self, loss, &incidents)),
+            Kind::SwitchedOff | Kind::LostPower | Kind::WitnessLost => {
+                Side::after(self, loss, &incidents)
+            }
         };
 
         let doubt = causes::unsettled(self.cluster)
@@ -241,25 +209,39 @@ impl<'a> Forecast<'a> {
         outlook
     }
 
+    fn without_loss(&self, incidents: &Incidents<'_>) -> Outlook<'a> {
+        let mut partition = self.votes.partition(&BTreeSet::new(), true, Power::On);
+        partition.standing.is_quorate = self.cluster.model.have_quorum;
+        partition.is_vote_unknown = false;
+        let outlook = Side::of(self, partition, incidents).into_outlook(self);
+
+        // The plan takes it for granted that its fences leave a quorum.
+        if outlook.fenced.is_empty() || self.has_quorum_without(&outlook.fenced) {
+            return outlook;
+        }
+        let loss = Event::loss(Kind::SwitchedOff, &outlook.fenced);
+        Outlook { fenced: outlook.fenced, ..self.after(&[loss]) }
+    }
+
     /// What would become of a service on the failed nodes that could run anywhere, and has no data.
-    pub fn for_any_service(&self, failure: &Failure) -> Outcome {
-        let side = if failure.kind == Kind::Split && self.has_witness() {
-            self.split_before_witness(failure)
+    pub fn for_any_service(&self, loss: &Loss) -> Outcome {
+        let side = if loss.kind == Kind::Split && self.has_witness() {
+            self.split_before_witness(loss)
         } else {
-            Side::after(self, failure)
+            Side::after(self, loss, &Incidents::default())
         };
         side.for_any_service(self)
     }
 
     /// The side without the vote fares as if it were cut off.
-    fn split_before_witness(&self, failure: &Failure) -> Side {
-        let Some(losers) = self.losers_of_split(&failure.nodes) else {
-            return Side::after(self, failure).in_doubt(causes::too_large());
+    fn split_before_witness(&self, loss: &Loss) -> Side {
+        let Some(losers) = self.losers_of_split(&loss.nodes) else {
+            return Side::after(self, loss, &Incidents::default()).in_doubt(causes::too_large());
         };
 
         let mut winners = self.votes.partition(&losers, true, Power::On);
         winners.do_lost_nodes_answer = true;
-        self.split(Side::of(self, winners))
+        self.split(Side::of(self, winners, &Incidents::default()))
     }
 
     /// Decides between the nodes that are cut off and the rest.
@@ -273,7 +255,7 @@ impl<'a> Forecast<'a> {
             return rest;
         }
 
-        let cut_off = Side::of(self, cut_off);
+        let cut_off = Side::of(self, cut_off, &Incidents::default());
         match (rest.first_command(), cut_off.first_command()) {
             (Some(one), Some(other)) if one.abs_diff(other) < SIMULTANEOUS => {
                 rest.in_doubt(causes::race())

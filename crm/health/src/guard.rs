@@ -4,7 +4,6 @@
 //! migrations and the copies of replicated services, and for a node that goes down also quorum and failover readiness.
 
 mod check;
-pub(crate) mod expectation;
 mod migrations;
 mod observe;
 

@@ -78,12 +78,13 @@ pub struct Node {
     pub started_at_ms: Option<u64>,
 }
 
-/// With `started`, the resource has really started on the node with its present definition. With `checked`, the node has
-/// what the resource is known to need.
+/// With `served`, the resource has served a client on the node with its present definition. With `started`, it has run
+/// there. With `checked`, the node has what the resource is known to need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 #[schema(as = NodeReadinessEvidence)]
 pub enum EvidenceLevel {
+    Served,
     Started,
     Checked,
     Nothing,
@@ -164,15 +165,15 @@ impl From<Assessment> for Resource {
                     (NodeState::NotReady, Some(reason), Some(remedy))
                 }
             };
-            let (evidence, started_at_ms) = match one.evidence.get(&name) {
-                _ if !matches!(state, NodeState::Active | NodeState::Ready) => {
-                    (EvidenceLevel::Nothing, None)
-                }
-                Some(Evidence::Started { at_ms: 0 }) => (EvidenceLevel::Started, None),
-                Some(Evidence::Started { at_ms }) => (EvidenceLevel::Started, Some(*at_ms)),
-                Some(Evidence::Checked) => (EvidenceLevel::Checked, None),
-                Some(Evidence::Nothing) | None => (EvidenceLevel::Nothing, None),
+            let is_possible = matches!(state, NodeState::Active | NodeState::Ready);
+            let known = one.evidence.get(&name).copied().filter(|_| is_possible);
+            let evidence = match known {
+                Some(Evidence::Served { .. }) => EvidenceLevel::Served,
+                Some(Evidence::Ran { .. }) => EvidenceLevel::Started,
+                Some(Evidence::Checked) => EvidenceLevel::Checked,
+                Some(Evidence::Nothing) | None => EvidenceLevel::Nothing,
             };
+            let started_at_ms = known.and_then(Evidence::at_ms);
             Node { name, state, reason, remedy, evidence, started_at_ms }
         };
         Resource {
@@ -194,8 +195,11 @@ impl Resource {
         for Node { name, state, reason, remedy, evidence, .. } in &self.nodes {
             let mut text = String::from(match state {
                 NodeState::Active => "active",
+                NodeState::Ready if *evidence == EvidenceLevel::Served => {
+                    "ready, and has served a client there"
+                }
                 NodeState::Ready if *evidence == EvidenceLevel::Started => {
-                    "ready, and has started there"
+                    "ready, and has run there"
                 }
                 NodeState::Ready => "ready",
                 NodeState::Unknown => "unknown",

@@ -1,6 +1,7 @@
 //! The cluster's services, their parameters, and where they run.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use cib_model::{Attrs, Role, RuleInput};
 use crm_scheduler::overview::{NodeView, Overview, RscView};
@@ -40,6 +41,19 @@ pub fn is_up(node: &NodeView) -> bool {
 /// A node where a resource runs.
 pub fn host<'a>(view: &'a Overview, rsc: &RscView) -> Option<&'a NodeView> {
     rsc.nodes.iter().map(|ix| &view.nodes[*ix]).find(|node| is_up(node))
+}
+
+/// The interval of the monitor for the role that a resource has.
+pub fn monitor_interval(rsc: &RscView) -> Option<Duration> {
+    let is_promoted = rsc.role == Role::Promoted;
+    let mut monitors = rsc.def.ops.iter().filter(|op| &*op.name == "monitor" && op.interval_ms > 0);
+    let own = monitors.find(|op| {
+        let role = op.role.as_deref().and_then(Role::parse);
+        !op.disabled()
+            && role != Some(Role::Stopped)
+            && (role == Some(Role::Promoted)) == is_promoted
+    });
+    own.map(|op| Duration::from_millis(op.interval_ms.into()))
 }
 
 /// Names of the services with an instance that satisfies the predicate.

@@ -65,9 +65,10 @@ pub(crate) fn authorize(
         | Request::SubscribeToAlerts
         | Request::Subscribe => Allowed,
         Request::Membership | Request::Cmap { .. } | Request::Absences => unfiltered("membership"),
-        Request::FailoverChecks | Request::RepeatFailoverChecks | Request::Starts => {
-            unfiltered("failover readiness")
-        }
+        Request::FailoverChecks
+        | Request::RepeatFailoverChecks
+        | Request::Starts
+        | Request::Evidence => unfiltered("failover readiness"),
         // A question needs the same rights as the request that asks nothing else.
         Request::Inquire(question) => match question.decode() {
             Some(Question::Watchdog { test }) => {

@@ -7,15 +7,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use cib_model::base_name;
+use cib_model::crash_loop::{LOOP_FAILURES, STEADY_AFTER};
 use crm_history::incident::{CRASH_LOOP, CRASH_LOOP_END, Failure, Operation};
 use membership_base::Instant;
 
 use crate::host_waits::Place;
 
-/// So many failures in a row are a loop. Fewer are common while a dependency is starting.
-const LOOP_FAILURES: u64 = 5;
-/// A streak ends after this time without a failure or a start, plus the interval of the monitor that has failed.
-const STEADY_AFTER: Duration = Duration::from_secs(60);
 /// A resource that fails within this time of its start has hardly served anyone.
 const AT_ONCE: Duration = Duration::from_secs(3);
 /// The delay of a start doubles between these limits. The last one is also the longest time for which a repaired
@@ -53,6 +50,7 @@ impl Streak {
         self.failures >= LOOP_FAILURES
     }
 
+    /// A death shows only at the next monitor.
     fn prolong(&mut self, now: Instant) {
         self.ends_at = now + STEADY_AFTER + Duration::from_millis(self.last_failure.interval_ms);
     }

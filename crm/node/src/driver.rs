@@ -203,7 +203,7 @@ pub trait Driver {
     fn examine(&mut self, _inquiry: Inquiry) {}
 
     /// Stores the records of starts, in the background. The default stores nothing, so they end with the daemon.
-    fn save_starts(&mut self, _starts: crm_readiness::Starts) {}
+    fn save_evidence(&mut self, _records: crm_readiness::Records) {}
 
     /// Asks the clients of Corosync's libraries whether this node may leave, then sends [`Input::Objections`].
     /// It is called only after [`Node::with_library_clients`](crate::Node::with_library_clients).
@@ -304,7 +304,7 @@ pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
             };
             return Some(Input::Examined(inquiry, Answer::Logs(vec![driver.read_log(span)])));
         }
-        Effect::KeepStarts(starts) => driver.save_starts(starts),
+        Effect::KeepEvidence(records) => driver.save_evidence(records),
         Effect::AskForObjections => driver.ask_for_objections(),
         Effect::LeaveRing => driver.leave_ring(),
         Effect::CauseFault(fault) => driver.cause_fault(fault),

@@ -52,7 +52,7 @@ use crm_controller::{Level, Subject};
 use crm_executor::{Agent, Operation, Outcome, StartedWith, Suspect};
 use crm_graph::Transition;
 use crm_history::{Fact, Note};
-use crm_readiness::{Check, CheckId, Requirement, Starts, Verdict};
+use crm_readiness::{Check, CheckId, Records, Requirement, Verdict};
 use membership_base::{Delivered, Guarantee, Incarnation, NodeId, View};
 use serde::{Deserialize, Serialize};
 
@@ -490,8 +490,8 @@ pub enum Effect {
     LogAbout(Level, String, Subject),
     /// Answer a question about this host with [`Input::Examined`]. Without an answer, the node counts as silent.
     Examine(Box<Inquiry>),
-    /// Store the records of starts for later daemons on this host; see [`Node::with_recorded_starts`].
-    KeepStarts(Starts),
+    /// Store the records of starts for later daemons on this host; see [`Node::with_evidence`].
+    KeepEvidence(Records),
     /// Ask the clients of Corosync's libraries whether this node may leave, then send [`Input::Objections`].
     AskForObjections,
     /// Leave the ring: the first step after a fatal error. The node's resources are stopped next, and

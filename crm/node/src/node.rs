@@ -513,7 +513,7 @@ impl Node {
             self.effects.push_back(Effect::End(Exit::Left));
         } else {
             if let Some(checker) = &mut self.readiness {
-                checker.flush_starts(now);
+                checker.flush_records(now);
             }
             self.begin_to_leave(now);
         }

@@ -27,6 +27,7 @@ impl Message {
             )
             | Message::ExpireWatchdog { .. } => 15,
             Message::Requested(_) | Message::Stakes(_) => 16,
+            Message::Drill(crm_api::drill::Order::Found(_)) => 18,
             Message::Inquiry(_) | Message::Clock(_) | Message::Drill(_) => 17,
             _ => 10,
         }
@@ -49,7 +50,9 @@ impl Message {
                 | Message::Inquiry(_)
                 | Message::Clock(_)
                 | Message::Readiness(
-                    crm_readiness::Message::Update { .. } | crm_readiness::Message::Starts(_)
+                    crm_readiness::Message::Update { .. }
+                        | crm_readiness::Message::Starts(_)
+                        | crm_readiness::Message::Records(_)
                 )
         )
     }

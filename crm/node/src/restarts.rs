@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use cib_model::container::APPLICATION;
+use cib_model::crash_loop::STEADY_AFTER;
 use crm_executor::environment::NATIVE_PROVIDER;
 use crm_executor::{Operation, Outcome, Status, code};
 use crm_procedures::restarts::Tally;
@@ -28,8 +29,6 @@ const IDLE_PAUSE_MIN: Duration = Duration::from_secs(30);
 const IDLE_PAUSE_MAX: Duration = Duration::from_secs(1800);
 /// How soon a postponed retry is considered again.
 const RECHECK_AFTER: Duration = Duration::from_secs(5);
-/// A container that has run for this time begins with a clean record.
-const STABLE_AFTER: Duration = Duration::from_secs(60);
 /// How long failures are remembered without a successful start. This exceeds the usual start timeouts.
 const MEMORY: Duration = Duration::from_secs(600);
 
@@ -147,7 +146,7 @@ impl Restarts {
         let Some(entry) = self.entries.get_mut(place) else { return };
         match (action, entry.phase) {
             ("start", _) => {
-                entry.phase = Phase::Remembering { until: now + STABLE_AFTER };
+                entry.phase = Phase::Remembering { until: now + STEADY_AFTER };
                 self.set_stays(place, None);
             }
             ("stop", Phase::Stopping) => {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cib_xml::Doc;
 use crm_api::secret::Place;
 
-use crate::kinds::{Drill, Stored, Work, failover_drill};
+use crate::kinds::{FenceDrill, Stored, Work, drill};
 use crate::record;
 use crate::task::Task;
 use crate::workload::Workloads;
@@ -40,7 +40,7 @@ pub fn tasks(workloads: Workloads, cib: &Doc, node: &str) -> Vec<Task> {
 /// Whether a drill of any kind is in progress.
 pub fn has_drill(workloads: Workloads, cib: &Doc) -> bool {
     in_progress(workloads, cib)
-        .any(|work| [Drill::TAG, failover_drill::KIND].contains(&work.kind().name()))
+        .any(|work| [FenceDrill::TAG, drill::KIND].contains(&work.kind().name()))
 }
 
 /// The secrets that records refer to. The resources may no longer, or not yet.

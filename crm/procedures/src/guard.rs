@@ -6,6 +6,8 @@ use std::fmt;
 use cib_store::Operation;
 use serde::{Deserialize, Serialize};
 
+use crate::event::Event;
+
 pub trait Guard {
     /// Everything that speaks against a disruption now.
     fn objections(&self, disruption: &Disruption) -> Vec<Objection>;
@@ -13,38 +15,15 @@ pub trait Guard {
     /// Whether there are holds or limits, so that a change of the status can invalidate a check.
     fn has_protections(&self) -> bool;
 
-    /// What would happen in a scenario.
+    /// What the forecast says of an event that a drill is about to cause.
     ///
     /// # Errors
     /// A clause that says which service would stay down or lose data, or why that is not known.
-    fn expectation(&self, scenario: &Scenario) -> Result<Expectation, String>;
+    fn expectation(&self, event: Event) -> Result<Expectation, String>;
 }
 
 /// How long a step waits for brief objections, even if the user has not asked it to wait.
 pub const BRIEF_WAIT_S: u64 = 30;
-
-/// An event that a drill may cause.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Scenario {
-    Change(Operation),
-    /// The process of a resource dies. The resource is given by its name in the executor.
-    Crash {
-        resource: String,
-        node: String,
-    },
-    Loss {
-        node: String,
-        loss: Loss,
-    },
-}
-
-/// The failures of a node that the forecast tells apart.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Loss {
-    SwitchedOff,
-    CutOff,
-    LostPower,
-}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expectation {

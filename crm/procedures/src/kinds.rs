@@ -1,7 +1,7 @@
 //! The kinds of procedures that apply to any resource or node. The [workloads](crate::workload) add their own.
 
 pub mod drill;
-pub mod failover_drill;
+pub mod fence_drill;
 mod restart;
 mod restore;
 mod work;
@@ -10,7 +10,7 @@ use cib_store::Operation;
 use cib_xml::{Doc, Node};
 use crm_api::Request;
 
-pub use self::drill::Drill;
+pub use self::fence_drill::FenceDrill;
 pub use self::restart::Restart;
 pub use self::restore::Restore;
 pub(crate) use self::work::RawWork;
@@ -20,7 +20,7 @@ use crate::observation::Observation;
 use crate::step::{Cause, Failure};
 
 pub(crate) const GENERAL: &[Reader] =
-    &[Reader::of::<Drill>(), Reader::of::<Restart>(), Reader::of::<Restore>()];
+    &[Reader::of::<FenceDrill>(), Reader::of::<Restart>(), Reader::of::<Restore>()];
 
 /// The expiry of a pause that is only tried on a copy of the CIB.
 pub const NEVER: &str = "9999-01-01 00:00:00Z";

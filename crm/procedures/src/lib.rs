@@ -21,6 +21,7 @@ pub mod claims;
 pub mod demands;
 pub mod edit;
 pub mod engine;
+pub mod event;
 mod facts;
 pub mod fence_waits;
 pub mod guard;

@@ -44,6 +44,10 @@ pub struct Instance {
     pub is_managed: bool,
     /// The configuration stops it.
     pub is_disabled: bool,
+    /// That of the monitor for its role, if it has one.
+    pub monitor_interval: Option<std::time::Duration>,
+    /// A monitor has confirmed its last start: see [`cib_model::crash_loop::PROBATION`].
+    pub is_confirmed: bool,
 }
 
 #[derive(Clone, Debug)]

@@ -10,7 +10,7 @@ use membership_base::mutant::{Mutant, mutant};
 
 use crate::claims::Claims;
 use crate::guard::{Objection, Rule};
-use crate::kinds::failover_drill;
+use crate::kinds::drill;
 use crate::progress::{Progress, State};
 use crate::workload::Workloads;
 use crate::{reboot, record, takeover, update};
@@ -25,7 +25,7 @@ pub fn recorded_in(workloads: Workloads, block: &str) -> Option<&'static str> {
     match block {
         cib_model::update::BLOCK => Some("rolling update"),
         reboot::record::BLOCK => Some("rolling reboot"),
-        failover_drill::report::BLOCK => Some("failover drill"),
+        drill::report::BLOCK => Some("failover drill"),
         _ if block.starts_with(PROCEDURE_PREFIX) => Some("procedure"),
         _ => workloads.iter().find_map(|workload| workload.recorded_in(block)),
     }

@@ -4,6 +4,7 @@
 use std::fmt;
 
 use cib_model::container::bundle_of;
+use cib_model::crash_loop::LOOP_FAILURES;
 use cib_xml::Doc;
 
 use crate::edit::resource;
@@ -26,9 +27,9 @@ impl Tally {
         Some(Tally { failures: failures.parse().ok()?, crashes: crashes.parse().ok()? })
     }
 
-    /// Whether the container keeps failing although it starts. Fewer crashes are usual while a dependency restarts.
+    /// Whether the container keeps failing although it starts.
     pub fn is_crash_loop(self) -> bool {
-        self.crashes >= 3
+        u64::from(self.crashes) >= LOOP_FAILURES
     }
 }
 

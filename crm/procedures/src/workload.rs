@@ -13,7 +13,7 @@ use crm_api::Request;
 use crm_api::secret::{Change, Place};
 use crm_service::{Service, Survival};
 
-use crate::kinds::failover_drill::Writer;
+use crate::kinds::drill::Writer;
 use crate::kinds::{self, RawWork, Reader, Work};
 use crate::needs::{self, Breach, Needs};
 use crate::replicated::Replicated;

@@ -6,11 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crm_executor::{Operation, Outcome, code};
-use membership_base::{Instant, NodeId, View};
+use crm_executor::{Report, code};
+use membership_base::{Feature, Instant, NodeId, View};
 
-use crate::starts::StartLog;
-use crate::{CHECKS_MAX, Check, CheckId, Message, NodeResults, Requirement, Starts, Verdict};
+use crate::evidence::EvidenceLog;
+use crate::{
+    CHECKS_MAX, Check, CheckId, DrillFinding, Message, NodeResults, Records, Requirement, Starts,
+    Verdict,
+};
 
 /// A check that takes longer is cancelled, and its result is unknown.
 pub const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
@@ -22,8 +25,8 @@ const SETTLE: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_secs(30);
 /// Results are batched for this time.
 const BATCH: Duration = Duration::from_millis(250);
-/// The records of starts are stored and sent whole, so the starts of a recovery are batched for longer.
-const STARTS_BATCH: Duration = Duration::from_secs(1);
+/// The records are stored and sent whole, so the starts of a recovery are batched for longer.
+const RECORDS_BATCH: Duration = Duration::from_secs(1);
 /// The pause after a check and after a listing, as a multiple of its duration.
 const CHECK_PAUSE: u32 = 9;
 const LIST_PAUSE: u32 = 49;
@@ -59,7 +62,7 @@ pub enum Effect {
     Cancel(CheckId),
     Broadcast(Message),
     /// Store this node's records for its later daemons; see [`Checker::new`].
-    Keep(Starts),
+    Keep(Records),
 }
 
 struct Entry {
@@ -95,10 +98,10 @@ pub struct Checker {
     unsent: BTreeMap<CheckId, Option<Verdict>>,
     sends_all: bool,
     send_at: Option<Instant>,
-    start_log: StartLog,
-    /// When the records of starts are stored, if they have changed, and when they are sent.
-    keep_starts_at: Option<Instant>,
-    send_starts_at: Option<Instant>,
+    evidence: EvidenceLog,
+    /// When the records are stored, if they have changed, and when they are sent.
+    keep_records_at: Option<Instant>,
+    send_records_at: Option<Instant>,
     results: BTreeMap<NodeId, NodeResults>,
     effects: VecDeque<Effect>,
 }
@@ -108,38 +111,45 @@ fn no_later_than(timer: &mut Option<Instant>, at: Instant) {
 }
 
 impl Checker {
-    /// `starts` are those of the last [`Effect::Keep`] on this host.
-    pub fn new(starts: Starts) -> Checker {
-        Checker { start_log: StartLog::new(starts), ..Checker::default() }
+    /// `records` are those of the last [`Effect::Keep`] on this host.
+    pub fn new(records: Records) -> Checker {
+        Checker { evidence: EvidenceLog::new(records), ..Checker::default() }
     }
 
     /// Call with the result of each operation that this member has run, on itself or on a remote node.
-    pub fn operation_ended(
-        &mut self,
-        now: Instant,
-        wall_ms: u64,
-        node: &str,
-        operation: &Operation,
-        outcome: &Outcome,
-    ) {
-        self.start_log.ended(now, wall_ms, node, operation, outcome);
+    pub fn operation_ended(&mut self, now: Instant, wall_ms: u64, node: &str, report: &Report) {
+        self.evidence.ended(wall_ms, node, report);
         self.has_new_provider |=
-            matches!(operation.action.as_str(), "start" | "promote" | "migrate_from");
+            matches!(report.operation.action.as_str(), "start" | "promote" | "migrate_from");
 
         // A failure may be followed by a fence. A lost success would only be a proof less.
-        let delay = if outcome.code == code::OK { STARTS_BATCH } else { Duration::ZERO };
-        self.note_changed_starts(now + delay);
+        let delay = if report.outcome.code == code::OK { RECORDS_BATCH } else { Duration::ZERO };
+        self.note_changed_records(now + delay);
     }
 
-    /// Stores the records of starts without waiting for more, as before a shutdown.
-    pub fn flush_starts(&mut self, now: Instant) {
-        self.keep_starts_at = self.keep_starts_at.map(|_| now);
+    /// Call with the findings of a drill that has ended.
+    pub fn drilled(&mut self, now: Instant, wall_ms: u64, findings: &[DrillFinding]) {
+        for found in findings {
+            self.evidence.drilled(wall_ms, found);
+        }
+        self.note_changed_records(now);
     }
 
-    /// Forgets the starts of deleted resources, so that a new resource of the same name begins without evidence.
+    /// Call with each entry of `unserved` in a drill report of release 0.6.0.
+    pub fn adopt_unserved(&mut self, now: Instant, node: &str, resource: &str) {
+        self.evidence.adopt_unserved(node, resource);
+        self.note_changed_records(now);
+    }
+
+    /// Stores the records without waiting for more, as before a shutdown.
+    pub fn flush_records(&mut self, now: Instant) {
+        self.keep_records_at = self.keep_records_at.map(|_| now);
+    }
+
+    /// Forgets the records of deleted resources, so that a new resource of the same name begins without evidence.
     pub fn keep_configured(&mut self, now: Instant, is_configured: impl Fn(&str) -> bool) {
-        self.start_log.keep_configured(is_configured);
-        self.note_changed_starts(now + STARTS_BATCH);
+        self.evidence.keep_configured(is_configured);
+        self.note_changed_records(now + RECORDS_BATCH);
     }
 
     pub fn handle(&mut self, now: Instant, input: Input) {
@@ -182,17 +192,20 @@ impl Checker {
                 }
             }
             Input::Delivered(sender, Message::Starts(starts)) => {
+                self.handle(now, Input::Delivered(sender, Message::Records(starts.into())));
+            }
+            Input::Delivered(sender, Message::Records(records)) => {
                 if let Some(results) = self.results.get_mut(&sender) {
-                    results.starts = Some(starts);
+                    results.records = Some(records);
                 }
             }
             Input::Delivered(_, Message::Repaired { node, resource }) => {
-                self.start_log.repaired(node.as_deref(), resource.as_deref());
+                self.evidence.repaired(node.as_deref(), resource.as_deref());
                 // The operator's next command is likely to be `check`.
-                self.note_changed_starts(now);
+                self.note_changed_records(now);
             }
             Input::Delivered(_, Message::Recheck) => {
-                self.send_starts_at = self.send_starts_at.map(|_| now);
+                self.send_records_at = self.send_records_at.map(|_| now);
                 for results in self.results.values_mut() {
                     results.stale = results.verdicts.keys().copied().collect();
                 }
@@ -222,21 +235,24 @@ impl Checker {
             self.send();
         }
 
-        self.start_log.handle_timeout(now);
-        self.note_changed_starts(now);
-        if self.keep_starts_at.take_if(|at| *at <= now).is_some() {
-            self.effects.push_back(Effect::Keep(self.start_log.starts().clone()));
+        if self.keep_records_at.take_if(|at| *at <= now).is_some() {
+            self.effects.push_back(Effect::Keep(self.evidence.records().clone()));
         }
-        if self.send_starts_at.take_if(|at| *at <= now).is_some() {
-            let starts = self.start_log.starts().clone();
-            self.effects.push_back(Effect::Broadcast(Message::Starts(starts)));
+        if self.send_records_at.take_if(|at| *at <= now).is_some() {
+            let records = self.evidence.records();
+            let message = if self.view.supports(Feature::EVIDENCE) {
+                Message::Records(records.clone())
+            } else {
+                Message::Starts(Starts::from(records))
+            };
+            self.effects.push_back(Effect::Broadcast(message));
         }
     }
 
-    fn note_changed_starts(&mut self, publish_at: Instant) {
-        if self.start_log.take_change() {
-            no_later_than(&mut self.keep_starts_at, publish_at);
-            no_later_than(&mut self.send_starts_at, publish_at);
+    fn note_changed_records(&mut self, publish_at: Instant) {
+        if self.evidence.take_change() {
+            no_later_than(&mut self.keep_records_at, publish_at);
+            no_later_than(&mut self.send_records_at, publish_at);
         }
     }
 
@@ -250,9 +266,8 @@ impl Checker {
             self.deadline(),
             self.next_check(),
             self.send_at,
-            self.start_log.poll_timeout(),
-            self.keep_starts_at,
-            self.send_starts_at,
+            self.keep_records_at,
+            self.send_records_at,
         ];
         timers.into_iter().flatten().min()
     }
@@ -283,6 +298,10 @@ impl Checker {
 
     fn view_changed(&mut self, now: Instant, view: View) {
         let old = std::mem::replace(&mut self.view, view);
+        if self.view.supports(Feature::EVIDENCE) && !old.supports(Feature::EVIDENCE) {
+            no_later_than(&mut self.send_records_at, now + SETTLE);
+        }
+
         let View { id, members, transitional_members, .. } = &self.view;
         if (old.id, &old.members) == (*id, members) {
             return;
@@ -293,7 +312,7 @@ impl Checker {
         if self.results.len() < members.len() {
             self.sends_all = true;
             no_later_than(&mut self.send_at, now + SETTLE);
-            no_later_than(&mut self.send_starts_at, now + SETTLE);
+            no_later_than(&mut self.send_records_at, now + SETTLE);
         }
         for node in members {
             self.results.entry(*node).or_default();
@@ -389,7 +408,7 @@ impl Checker {
         entry.has_passed_alone |= verdict == Verdict::Passed && is_listing_current;
         if entry.has_passed_alone && matches!(verdict, Verdict::Failed(_)) {
             for place in &entry.check.excused_by {
-                self.start_log.outdate(place);
+                self.evidence.outdate(place);
             }
         }
 
@@ -397,7 +416,7 @@ impl Checker {
         if std::mem::take(&mut entry.is_requested) || old.is_none_or(|(old, _)| old != verdict) {
             self.publish(now, id, Some(verdict));
         }
-        self.note_changed_starts(now);
+        self.note_changed_records(now);
     }
 
     fn publish(&mut self, now: Instant, id: CheckId, verdict: Option<Verdict>) {

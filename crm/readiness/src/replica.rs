@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{CHECKS_MAX, CheckId, Starts, Verdict};
+use crate::{CHECKS_MAX, CheckId, Records, Starts, Verdict};
 
 /// A message to all members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,10 +18,12 @@ pub enum Message {
     },
     /// Every member repeats its checks now.
     Recheck,
-    /// All of the sender's records.
+    /// Fallback for 0.6.0: replaces [`Message::Records`].
     Starts(Starts),
-    /// Every member forgets these failed starts. `None` stands for all nodes, or for all resources.
+    /// Every member forgets these failures. `None` stands for all nodes, or for all resources.
     Repaired { node: Option<String>, resource: Option<String> },
+    /// All of the sender's records.
+    Records(Records),
 }
 
 impl Message {
@@ -30,6 +32,7 @@ impl Message {
         match self {
             Message::Update { .. } | Message::Recheck => 12,
             Message::Starts(_) | Message::Repaired { .. } => 17,
+            Message::Records(_) => 18,
         }
     }
 }
@@ -46,7 +49,7 @@ pub struct NodeResults {
     /// `None` until the member has sent them. Tools get the records with a request of their own, because
     /// the encoding of the other fields has been released.
     #[serde(skip)]
-    pub starts: Option<Starts>,
+    pub records: Option<Records>,
 }
 
 impl NodeResults {

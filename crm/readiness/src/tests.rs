@@ -7,7 +7,7 @@ use super::*;
 
 const LOCAL: NodeId = NodeId(1);
 
-fn agent(provider: &str) -> Agent {
+pub(crate) fn agent(provider: &str) -> Agent {
     Agent { class: "ocf".into(), provider: Some(provider.into()), name: "a".into() }
 }
 
@@ -32,7 +32,7 @@ struct Host {
     runs: usize,
     cancels: usize,
     messages: usize,
-    kept: Option<Starts>,
+    kept: Option<Records>,
 }
 
 impl Host {
@@ -226,7 +226,15 @@ impl Host {
             params: Default::default(),
             tag: String::new(),
         };
-        self.checker.operation_ended(self.now, 1, "beta", &operation, &Outcome::done(0));
+        let report = crm_executor::Report {
+            operation,
+            call: 1,
+            outcome: Outcome::done(0),
+            started: self.now,
+            ran: Duration::ZERO,
+            queued: Duration::ZERO,
+        };
+        self.checker.operation_ended(self.now, 1, "beta", &report);
     }
 
     fn recheck(&mut self, verdict: Verdict) {
@@ -234,18 +242,18 @@ impl Host {
         self.wait(400);
     }
 
-    fn is_proven(&self) -> bool {
-        self.kept.as_ref().unwrap()["beta"].contains_key("0")
+    fn has_record(&self) -> bool {
+        self.kept.as_ref().unwrap().get("beta").is_some_and(|own| own.contains_key("0"))
     }
 }
 
 #[test]
 fn a_check_that_has_passed_and_then_fails_outdates_an_earlier_start() {
     let mut host = host_with_excused_check(Verdict::Passed);
-    assert!(host.is_proven());
+    assert!(host.has_record());
 
     host.recheck(Verdict::Failed("no certificate".into()));
-    assert!(!host.is_proven());
+    assert!(!host.has_record());
 }
 
 #[test]
@@ -262,5 +270,5 @@ fn a_check_that_passes_only_beside_its_prerequisite_leaves_an_earlier_start_vali
     assert_eq!(host.verdicts(), [Verdict::Passed]);
 
     host.recheck(unmounted());
-    assert!(host.is_proven());
+    assert!(host.has_record());
 }

@@ -9,6 +9,7 @@
 mod code;
 pub mod expiry;
 mod finding;
+pub mod loss;
 mod problem;
 mod remedy;
 mod service;

@@ -111,6 +111,8 @@ mutants! {
     ForecastDeadWitness = "forecast-dead-witness",
     /// The forecast lets a node without quorum keep its resources, although its watchdog resets it.
     ForecastWithoutReset = "forecast-without-reset",
+    /// A start counts once its probation has passed, whatever the next monitor finds.
+    TimerProvesStart = "timer-proves-start",
     /// A preview plans without the members that a change has removed from the configuration.
     PreviewWithoutMembers = "preview-without-members",
     /// A change may redirect a live migration that has begun.

@@ -37,6 +37,8 @@ features! {
     STARVED_NODES since 18;
     /// Fallback for 0.6.0: a change by a user whom ACLs restrict is made on the real CIB, so one that repeats a hidden password is refused.
     HIDDEN_PASSWORDS since 18;
+    /// Fallback for 0.6.0: members learn only of each other's failures, and a drill adds nothing to the evidence.
+    EVIDENCE since 18;
 }
 
 /// An inclusive range of supported protocol versions.

@@ -144,7 +144,7 @@ fn the_gentle_drill_measures_what_another_client_sees() {
     }
 
     let check = cluster.sh("node2", "systole check; true").unwrap();
-    assert!(check.contains("Proven by a drill within the last day: www."), "{check}");
+    assert!(check.contains(", proven") && check.contains("The last drill passed"), "{check}");
     assert!(cluster.must("node2", "drill report --html").contains("<h2>www moves to node2</h2>"));
 
     cluster.must("node1", "resource update www-ip cidr_netmask=24 --wait=60");
@@ -185,7 +185,7 @@ fn defects_of_the_standby_are_named_and_the_service_returns() {
     // Only a drill can show that the firewall has been opened.
     let is_doubted = || {
         let check = cluster.sh("node1", "systole check; true").unwrap();
-        check.contains("did not serve its clients")
+        check.contains("failed a drill on node2")
     };
     assert!(is_doubted());
     assert_eq!(drill(&cluster, "node1", "").0, "0");

@@ -1,9 +1,12 @@
 //! A promise rests on evidence from the standby, and new resources are tried on the nodes first.
 
+use std::time::Duration;
+
 use serde_json::Value;
 use tests_lab::Cluster;
 
-/// A start needs `/run/RESOURCE.conf`. With `/run/RESOURCE.broken`, every action fails. The agent has no validation.
+/// A start needs `/run/RESOURCE.conf`. With `/run/RESOURCE.broken`, every action fails. With
+/// `/run/RESOURCE.dies`, it ends 4 s after each start. The agent has no validation.
 const AGENT: &str = r#"#!/bin/sh
 file=/run/$OCF_RESOURCE_INSTANCE
 if [ "$1" != meta-data ] && [ -e "$file.broken" ]; then echo "ocf-exit-reason:the card is on fire" >&2; exit 1; fi
@@ -11,7 +14,7 @@ case $1 in
 meta-data) echo '<resource-agent name="own"><parameters><parameter name="port"><content type="string"/></parameter></parameters></resource-agent>' ;;
 start) [ -e "$file.conf" ] || { echo "ocf-exit-reason:no $file.conf" >&2; exit 1; }; touch "$file.state" ;;
 stop) rm -f "$file.state" ;;
-monitor) [ -e "$file.state" ] || exit 7 ;;
+monitor) [ -e "$file.state" ] && ! { [ -e "$file.dies" ] && [ $(($(date +%s) - $(stat -c %Y "$file.state"))) -ge 4 ]; } || exit 7 ;;
 esac
 "#;
 
@@ -92,15 +95,22 @@ fn starts_and_their_failures_outlast_cleanups_and_restarts() {
     cluster.must("node2", "cluster stop");
     cluster.start_daemon("node2");
     cluster.wait_formed();
-    let failure = "The last start of app on node2 failed: no /run/app.conf";
+    let failure = "failed to start on node2 (no /run/app.conf)";
     cluster.wait("the failed start is remembered", || said(&cluster, "check").contains(failure));
-    assert!(said(&cluster, "resource move app node2 --dry-run").contains("as it did last time"));
+    assert!(
+        said(&cluster, "resource move app node2 --dry-run").contains("it failed to start there")
+    );
 
     cluster.sh("node2", "touch /run/app.conf").unwrap();
     cluster.must("node1", "resource cleanup app --node node2 --repaired");
     cluster.wait("the failure is forgotten", || !said(&cluster, "check").contains(failure));
 
-    try_on_second(&cluster);
+    cluster.must("node1", "resource move app node2 --wait=60");
+    cluster.wait("a monitor has confirmed the start", || {
+        let readiness = serde_json::from_str(&said(&cluster, "readiness --json")).unwrap();
+        node_state(&readiness, "app", "node2")["evidence"] == "started"
+    });
+    cluster.must("node1", "resource clear app");
     cluster.must("node1", "resource cleanup --all");
     cluster.settle();
     wait_for_forecast(&cluster, "app", "recovered", Some("started"));
@@ -108,6 +118,31 @@ fn starts_and_their_failures_outlast_cleanups_and_restarts() {
     // The proof was for another definition.
     cluster.must("node1", "resource update app port=81 --wait=60");
     wait_for_forecast(&cluster, "app", "unknown", None);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_service_that_dies_after_its_start_fails_the_drill_and_stays_on_record() {
+    let cluster = pair("early-death");
+    for node in cluster.nodes() {
+        cluster.sh(node, "touch /run/app.conf /run/other.conf").unwrap();
+    }
+    cluster.sh("node2", "touch /run/app.dies").unwrap();
+    start_on_first(&cluster, "app", "ocf:site:own");
+    start_on_first(&cluster, "other", "ocf:site:own");
+    let drill = |service: &str| {
+        let words = ["systole", "drill", "--yes", "--service", service];
+        cluster.exec("node1", &words, Duration::from_secs(200)).unwrap()
+    };
+
+    assert!(!drill("app").success());
+    let passed = drill("other");
+    assert!(passed.success(), "{}{}", passed.stdout, passed.stderr);
+    assert!(passed.stdout.contains("Not yet cleared: app failed"), "{}", passed.stdout);
+
+    wait_for_forecast(&cluster, "app", "unknown", None);
+    wait_for_forecast(&cluster, "other", "recovered", Some("started"));
+    assert!(said(&cluster, "check").contains("failed soon after its start on node2"));
 }
 
 #[test]

@@ -223,6 +223,7 @@ fn hunts(options: &Options, mutant: Mutant) -> Vec<Job> {
         Mutant::ForecastPoweredBmc
         | Mutant::ForecastWithoutRace
         | Mutant::ForecastDeadWitness
+        | Mutant::TimerProvesStart
         | Mutant::ForecastWithoutReset => Some("forecasts"),
         Mutant::NoYielding => Some("splits"),
         Mutant::PreviewWithoutMembers => Some("previews"),

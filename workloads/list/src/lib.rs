@@ -3,7 +3,7 @@
 #![forbid(unsafe_code)]
 
 use crm_procedures::Workloads;
-use crm_procedures::kinds::{Reader, failover_drill};
+use crm_procedures::kinds::{Reader, drill};
 use crm_procedures::workload::Workload;
 
 pub const ALL: Workloads = Workloads(&[
@@ -14,14 +14,14 @@ pub const ALL: Workloads = Workloads(&[
 ]);
 
 /// The core's failover drill, which moves a database by that workload's own switchover.
-pub type FailoverDrill = failover_drill::FailoverDrill<database_workload::Switchover>;
+pub type Drill = drill::Drill<database_workload::Switchover>;
 
 /// Supplies that kind, which neither the core nor one workload can name.
 struct Drills;
 
 impl Workload for Drills {
     fn kinds(&self) -> &'static [Reader] {
-        const KINDS: &[Reader] = &[Reader::of::<FailoverDrill>()];
+        const KINDS: &[Reader] = &[Reader::of::<Drill>()];
         KINDS
     }
 }

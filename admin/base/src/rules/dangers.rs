@@ -3,6 +3,7 @@
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
+use std::net::ToSocketAddrs;
 
 use cib_model::known_agents::{self, AgentKind, Circumstance, Danger, Fix};
 use cib_model::{
@@ -114,6 +115,11 @@ fn holds(condition: &Circumstance, resource: &Resource<'_>, input: &Input<'_>) -
             }
         }
         Circumstance::Cloned(wanted) => resource.is_cloned() == wanted,
+        Circumstance::NodeNamesUnresolved => {
+            let mut names = cib_model::node_names(input.cib.root()).map(|(_, name)| name);
+            input.surroundings.host.is_some()
+                && names.any(|name| (name, 0).to_socket_addrs().is_err())
+        }
         Circumstance::StopsWithoutQuorum => matches!(
             input.model().options.no_quorum_policy(),
             NoQuorumPolicy::Stop | NoQuorumPolicy::Demote

@@ -183,7 +183,7 @@ fn the_remedy_for_a_disabled_monitor_enables_it() {
 }
 
 #[test]
-fn a_start_timeout_is_compared_with_the_recorded_starts() {
+fn a_start_timeout_is_compared_with_the_evidence() {
     let xml = cib(&(promotable("db") + &primitive("app", MONITOR)), "").to_compact_xml().replace(
         "</cib>",
         "<status><node_state id='1' uname='a'><lrm id='1'><lrm_resources><lrm_resource id='app'>\

@@ -10,10 +10,10 @@ use anyhow::{bail, ensure};
 use cib_xml::Doc;
 use crm_procedures::edit::node_attribute;
 use crm_procedures::guard::{Rule, listed};
-use crm_procedures::kinds::drill::{
+use crm_procedures::kinds::fence_drill::{
     ATTRIBUTE, BACK_MS, DrillResult, FAILED_WATCHDOG, FENCED_MS, WATCHDOG_ATTRIBUTE,
 };
-use crm_procedures::kinds::{Drill, Work};
+use crm_procedures::kinds::{FenceDrill, Work};
 use crm_procedures::step::Cause;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -104,7 +104,7 @@ pub struct DrillTimings {
 /// # Errors
 /// If the drill would do harm or cannot succeed.
 pub fn check(cluster: &mut Cluster, node: &str) -> anyhow::Result<()> {
-    check_drill(cluster, node, Drill::new(node, DEFAULT_TIMEOUT.as_secs()))
+    check_drill(cluster, node, FenceDrill::new(node, DEFAULT_TIMEOUT.as_secs()))
 }
 
 /// Checks the preconditions of a drill of the node's watchdog.
@@ -117,7 +117,7 @@ pub fn check_watchdog(cluster: &mut Cluster, node: &str) -> anyhow::Result<()> {
     let is_off = states.contains(&(node.to_owned(), crm_api::watchdog::State::Off));
     ensure!(!is_off, "{node} has no armed watchdog: run 'systole stonith watchdog enable' first");
 
-    check_drill(cluster, node, Drill::of_watchdog(node, DEFAULT_TIMEOUT.as_secs()))
+    check_drill(cluster, node, FenceDrill::of_watchdog(node, DEFAULT_TIMEOUT.as_secs()))
 }
 
 /// Whether the node's watchdog fired in its last drill. `None` if there was no drill, or if the drill failed for
@@ -133,7 +133,7 @@ pub fn has_watchdog_fired(cib: &Doc, node: &str) -> Option<bool> {
     if has_failed_to_fire { Some(false) } else { None }
 }
 
-fn check_drill(cluster: &mut Cluster, node: &str, drill: Drill) -> anyhow::Result<()> {
+fn check_drill(cluster: &mut Cluster, node: &str, drill: FenceDrill) -> anyhow::Result<()> {
     let info = cluster.info()?;
     let is_member = cluster.membership()?.members.iter().any(|(_, name, ..)| name == node);
     ensure!(is_member, "{node} is not a member of the cluster: see 'systole node list'");
@@ -162,7 +162,13 @@ pub fn execute(
     on_step: impl FnMut(&str),
 ) -> anyhow::Result<DrillTimings> {
     check(cluster, node)?;
-    run_to_completion(cluster, Drill::new(node, max_wait.as_secs()), max_wait, consent, on_step)
+    run_to_completion(
+        cluster,
+        FenceDrill::new(node, max_wait.as_secs()),
+        max_wait,
+        consent,
+        on_step,
+    )
 }
 
 /// Like [`execute`], but lets the node's watchdog expire instead of fencing the node.
@@ -179,7 +185,7 @@ pub fn expire_watchdog(
     check_watchdog(cluster, node)?;
     run_to_completion(
         cluster,
-        Drill::of_watchdog(node, max_wait.as_secs()),
+        FenceDrill::of_watchdog(node, max_wait.as_secs()),
         max_wait,
         consent,
         on_step,
@@ -189,7 +195,7 @@ pub fn expire_watchdog(
 /// Starts the drill as a procedure of the cluster, and waits for its result.
 fn run_to_completion(
     cluster: &mut Cluster,
-    drill: Drill,
+    drill: FenceDrill,
     max_wait: Duration,
     consent: DisruptionPolicy,
     mut on_step: impl FnMut(&str),

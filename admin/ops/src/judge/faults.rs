@@ -1,9 +1,8 @@
-//! Simulates faults and reports their impact on the cluster's services.
+//! `verify --faults`: a view of the forecast, for more events than `check` shows.
 
 mod baseline;
+mod cases;
 mod consequences;
-mod fault;
-mod partitions;
 mod recovery;
 pub mod resilience;
 mod scenarios;
@@ -11,18 +10,16 @@ pub mod survival;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fmt;
 
 use crm_health::forecast::table::Table;
-use crm_health::forecast::{Durations, Effort, Forecast};
+use crm_health::forecast::{Durations, Effort, Event, Forecast, Outlook};
 use crm_health::{Facts, services};
-use crm_scheduler::overview::NodeSort;
+use crm_scheduler::overview::{NodeSort, Overview};
 use serde::Serialize;
 
-use self::baseline::{Baseline, Idle};
-use self::fault::Fault;
-use self::scenarios::Scenarios;
+use self::baseline::Idle;
 use crate::judge::readiness;
 use crate::state::status::view_of;
 use crate::{Cluster, ErrorKind};
@@ -32,7 +29,7 @@ pub use self::scenarios::{Kind, Scenario};
 
 /// The number of recovery times in the text output.
 const RECOVERIES_SHOWN: usize = 10;
-/// Maximum number of simulated faults; each takes two or three scheduler runs.
+/// Maximum number of simulated faults, each of which takes a plan.
 const FAULTS_MAX: usize = 1000;
 
 /// The results of the failure simulation.
@@ -45,6 +42,9 @@ pub struct Report {
     /// The number of failures after which all currently running resources still run.
     #[schema(value_type = u64)]
     pub survived: usize,
+    /// The number of failures without a known outage, but with a resource whose outcome is unknown.
+    #[schema(value_type = u64)]
+    pub unknown: usize,
     /// The number of failures skipped because of the simulation limit.
     #[schema(value_type = u64)]
     pub left_out: usize,
@@ -73,7 +73,7 @@ pub struct Finding {
 /// A consequence of a failure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, utoipa::ToSchema)]
 pub struct Consequence {
-    /// `unfenced`, `down`, `blocked`, `unpromoted`, `unnoticed`, `lossy`, `fenced`, `moved` or `restarted`;
+    /// `unfenced`, `down`, `blocked`, `unpromoted`, `unnoticed`, `unknown`, `lossy`, `fenced`, `moved` or `restarted`;
     /// after a partition also `duplicated`.
     #[schema(value_type = String)]
     pub outcome: Outcome,
@@ -97,8 +97,10 @@ pub enum Outcome {
     Blocked,
     /// The service has no promoted instance left.
     Unpromoted,
-    /// The cluster does not detect the failure.
+    /// The cluster does not detect the failure, or ignores it.
     Unnoticed,
+    /// The forecast lacks a fact.
+    Unknown,
     /// The service is recovered, but may lack its latest writes.
     Lossy,
     /// Another node is fenced.
@@ -110,9 +112,19 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Whether the service remains available.
-    fn is_survived(self) -> bool {
-        matches!(self, Outcome::Lossy | Outcome::Fenced | Outcome::Moved | Outcome::Restarted)
+    /// Whether the service is known not to remain available.
+    fn is_outage(self) -> bool {
+        self < Outcome::Unknown
+    }
+}
+
+impl Finding {
+    fn has_outage(&self) -> bool {
+        self.consequences.iter().any(|one| one.outcome.is_outage())
+    }
+
+    fn is_survived(&self) -> bool {
+        self.consequences.iter().all(|one| one.outcome > Outcome::Unknown)
     }
 }
 
@@ -143,7 +155,8 @@ impl fmt::Display for Consequence {
             Outcome::Down => write!(f, "{names} {stay} down because {detail}"),
             Outcome::Blocked => write!(f, "{names} {stay} blocked until {detail}"),
             Outcome::Unpromoted => write!(f, "no instance of {names} is promoted because {detail}"),
-            Outcome::Unnoticed => write!(f, "the failure is not detected because {detail}"),
+            Outcome::Unnoticed => write!(f, "{names} {are} not recovered because {detail}"),
+            Outcome::Unknown => write!(f, "the outcome for {names} is unknown ({detail})"),
             Outcome::Lossy => write!(f, "{names} {are} recovered, but {detail}"),
             Outcome::Fenced => write!(f, "{names} {are} fenced"),
             Outcome::Moved => write!(
@@ -187,49 +200,73 @@ impl fmt::Display for Report {
 impl Report {
     /// The counts as a sentence.
     pub fn summary(&self) -> String {
-        let Report { tried, survived, left_out, .. } = self;
+        let Report { tried, survived, unknown, left_out, .. } = self;
         if *tried == 0 {
             return "No resources are running, so no failure was simulated.".to_owned();
         }
         let assumed = if self.assumed_up { " as if all nodes were up" } else { "" };
         let mut text =
             format!("{tried} failures simulated{assumed}: everything kept running in {survived}.");
+        if *unknown > 0 {
+            text += &format!(" The outcome of {unknown} is unknown.");
+        }
         if *left_out > 0 {
             text += &format!(" {left_out} more were skipped because the limit is {FAULTS_MAX}.");
         }
         text
     }
 
-    /// Whether all services run and survive every fault.
+    /// Whether all services run, and no fault is known to cause an outage.
     pub fn is_good(&self) -> bool {
-        let mut all = self.findings.iter().flat_map(|finding| &finding.consequences);
-        self.left_out == 0 && all.all(|one| one.outcome.is_survived())
+        self.left_out == 0 && !self.findings.iter().any(Finding::has_outage)
     }
 
-    fn add(
-        &mut self,
-        fault: &Fault,
-        consequences: Vec<Consequence>,
-        on_progress: &mut dyn FnMut(&Finding),
-    ) {
-        if !consequences.is_empty() {
-            let finding = Finding { fault: fault.to_string(), consequences };
+    fn add(&mut self, finding: Finding, on_progress: &mut dyn FnMut(&Finding)) {
+        if !finding.consequences.is_empty() {
             on_progress(&finding);
             self.findings.push(finding);
         }
     }
 }
 
-/// The consequences of combined faults that no single fault had.
-fn new_consequences(mut all: Vec<Consequence>, known: &[&Consequence]) -> Vec<Consequence> {
-    for one in &mut all {
-        let outcome = one.outcome;
-        let same = known.iter().filter(|other| other.outcome == outcome);
-        let same: BTreeSet<&String> = same.flat_map(|other| &other.names).collect();
-        one.names.retain(|name| !same.contains(name));
+/// Puts events to the forecast of an idle cluster.
+struct Trials<'a> {
+    idle: &'a Idle,
+    forecast: Forecast<'a>,
+    /// The consequences of the single faults.
+    known: Vec<(Event, Vec<Consequence>)>,
+}
+
+impl<'a> Trials<'a> {
+    fn new(idle: &'a Idle) -> Trials<'a> {
+        Trials { idle, forecast: Forecast::new(&idle.state, Effort::UNLIMITED), known: Vec::new() }
     }
-    all.retain(|one| !one.names.is_empty());
-    all
+
+    fn view(&self) -> &'a Overview {
+        &self.idle.state.view
+    }
+
+    fn ask(&self, events: &[Event]) -> (Finding, Outlook<'a>) {
+        let outlook = self.forecast.after(events);
+        let consequences = consequences::of(events, self.view(), &outlook);
+        (Finding { fault: cases::title(self.view(), events), consequences }, outlook)
+    }
+
+    /// Removes the consequences that the first event has by itself, or the loss of any one of its nodes.
+    fn omit_known(&self, first: &Event, finding: &mut Finding) {
+        let is_part = |single: &Event| match (single, first) {
+            (Event::Loss(one), Event::Loss(all)) => one.nodes.is_subset(&all.nodes),
+            _ => single == first,
+        };
+        let parts = self.known.iter().filter(|(single, _)| is_part(single));
+
+        for known in parts.flat_map(|(_, consequences)| consequences) {
+            for one in finding.consequences.iter_mut().filter(|one| one.outcome == known.outcome) {
+                one.names.retain(|name| !known.names.contains(name));
+            }
+        }
+        finding.consequences.retain(|one| !one.names.is_empty());
+    }
 }
 
 /// Simulates faults: loss of each member, standby of each node, one failure of each resource and, with
@@ -257,7 +294,16 @@ pub fn explore(
     let cib = cib_xml::Doc::clone(&facts.cib);
     let mut durations = Durations::of(&view_of(cib.clone()));
     recovery::add_history(cluster, &mut durations)?;
-    try_all(&Idle::new(cib, &facts)?, durations, pairs, &mut on_progress)
+    Ok(try_all(&Idle::new(cib, &facts)?, durations, pairs, &mut on_progress))
+}
+
+/// As [`explore`], for facts that are at hand.
+///
+/// # Errors
+/// If the pending actions cannot be simulated.
+pub fn of_facts(facts: &Facts) -> anyhow::Result<Report> {
+    let idle = Idle::new(cib_xml::Doc::clone(&facts.cib), facts)?;
+    Ok(try_all(&idle, Durations::of(&idle.state.view), false, &mut |_| ()))
 }
 
 /// The forecast for a file in which no node is online.
@@ -274,59 +320,63 @@ fn try_all(
     durations: Durations,
     pairs: bool,
     on_progress: &mut dyn FnMut(&Finding),
-) -> anyhow::Result<Report> {
-    let mut baseline = Baseline::new(idle);
-    baseline.forecast.set_durations(durations);
-    let baseline = &baseline;
+) -> Report {
+    let mut trials = Trials::new(idle);
+    trials.forecast.set_durations(durations);
+    let view = trials.view();
 
     let mut report = Report { assumed_up: idle.assumed_up, ..Report::default() };
-    report.add(&Fault::Nothing, baseline.try_fault(&Fault::Nothing)?.consequences, on_progress);
-    if services::running(baseline.view()).is_empty() {
-        return Ok(report);
+    report.add(
+        Finding { fault: "nothing fails".to_owned(), consequences: idle.stopped() },
+        on_progress,
+    );
+    if services::running(view).is_empty() {
+        return report;
     }
 
-    let faults = fault::all(baseline.view(), &baseline.forecast, pairs);
-    report.left_out = faults.len().saturating_sub(FAULTS_MAX);
-    let mut scenarios = Scenarios::new(baseline);
-    let mut times = Vec::new();
-    let mut doubts = BTreeSet::new();
-    for fault in faults.iter().take(FAULTS_MAX) {
-        let mut trial = baseline.try_fault(fault)?;
-        let is_loss = matches!(fault, Fault::Lost(_));
-        let is_survived = trial.is_survived();
-        doubts.extend(trial.doubts);
-        report.tried += 1;
-        report.survived += usize::from(is_survived);
+    let two_nodes = if pairs { cases::pairs(view, &trials.forecast) } else { Vec::new() };
+    let tried_pairs = pairs.then_some(two_nodes.len());
+    let events = [cases::single(view), two_nodes].concat();
+    report.left_out = events.len().saturating_sub(FAULTS_MAX);
 
-        if fault.nodes().len() > 1 {
-            trial.consequences = scenarios.beyond(&fault.parts(), trial.consequences);
-        } else if let Some(after) = if is_loss { Some(baseline.after(fault)?) } else { trial.after }
-        {
-            scenarios.add(fault, &trial.consequences, &after);
-            if is_survived && let Some(time) = trial.recovery {
-                times.push((is_loss, time));
+    let partitions = cases::partitions(view, trials.forecast.has_witness());
+    let mut further = BTreeMap::from([(
+        Kind::Partition,
+        Vec::from_iter(partitions.into_iter().map(|one| vec![one])),
+    )]);
+    let mut times = Vec::new();
+    for event in events.into_iter().take(FAULTS_MAX) {
+        let (mut finding, outlook) = trials.ask(std::slice::from_ref(&event));
+        report.tried += 1;
+        report.survived += usize::from(finding.is_survived());
+        report.unknown += usize::from(!finding.is_survived() && !finding.has_outage());
+
+        if event.nodes().len() > 1 {
+            trials.omit_known(&event, &mut finding);
+        } else {
+            for (kind, second) in scenarios::following(&event, &outlook, idle.has_fencing()) {
+                further.entry(kind).or_default().push(vec![event.clone(), second]);
             }
+            if !finding.has_outage() && !matches!(event, Event::Drain { .. }) {
+                let time = recovery::of(&finding.fault, &trials.forecast, &outlook);
+                times.extend(time.map(|time| (matches!(event, Event::Loss(_)), time)));
+            }
+            trials.known.push((event, finding.consequences.clone()));
         }
-        report.add(fault, trial.consequences, on_progress);
+        report.add(finding, on_progress);
     }
 
     times.sort_by_key(|(is_node, time)| std::cmp::Reverse((*is_node, time.total_ms)));
     report.recovery = times.into_iter().map(|(_, time)| time).collect();
-    report.scenarios = scenarios.run()?;
-    let tried_pairs = pairs.then(|| faults.iter().filter(|fault| fault.nodes().len() > 1).count());
-    report.not_tried = not_tried(baseline, tried_pairs);
-    if let Some(reason) = doubts.first() {
-        report
-            .not_tried
-            .push(format!("whether every service survives the loss of a node: {reason}"));
-    }
-    Ok(report)
+    report.scenarios = scenarios::run(&trials, further);
+    report.not_tried = not_tried(&trials, tried_pairs);
+    report
 }
 
 /// `pairs` is the number of pairs of lost nodes, if they were requested.
-fn not_tried(baseline: &Baseline<'_>, pairs: Option<usize>) -> Vec<String> {
-    let (view, mut lines) = (baseline.view(), baseline.idle.unchecked.clone());
-    let members = fault::members(view).len();
+fn not_tried(trials: &Trials<'_>, pairs: Option<usize>) -> Vec<String> {
+    let (view, mut lines) = (trials.view(), trials.idle.unchecked.clone());
+    let members = cases::members(view).len();
     let all = members * members.saturating_sub(1) / 2;
     lines.extend(match pairs {
         None => Some("the loss of two nodes at once: use --faults=2".to_owned()),
@@ -337,16 +387,13 @@ fn not_tried(baseline: &Baseline<'_>, pairs: Option<usize>) -> Vec<String> {
     });
     let has_remote = view.nodes.iter().any(|node| node.sort != NodeSort::Cluster);
     let others = [
-        (!baseline.has_fencing(), "failed fences: fencing is disabled"),
+        (!trials.idle.has_fencing(), "failed fences: fencing is disabled"),
         (has_remote, "the loss of a remote or guest node itself"),
         (
-            members > partitions::EXHAUSTIVE_MAX,
+            members > cases::EXHAUSTIVE_MAX,
             "partitions other than single nodes and one split into halves",
         ),
-        (
-            baseline.forecast.durations().is_empty(),
-            "recovery times: no durations have been measured",
-        ),
+        (trials.forecast.durations().is_empty(), "recovery times: no durations have been measured"),
         (true, "failed promotions, demotions and migrations; more than two faults or partitions"),
     ];
     lines.extend(

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use crm_api::Request;
 use crm_health::ClusterState;
-use crm_health::failover::Survey;
 
 use crate::state::facts;
 use crate::{Cluster, ErrorKind};
 
+pub use crm_health::failover::Survey;
 pub use crm_health::readiness::{Effort, Node, NodeState, Report, Resource, State};
 pub use crm_readiness::Results;
 

@@ -186,7 +186,7 @@ impl Cluster {
             return Ok(Some(Results::new()));
         }
         match self.request_if_allowed(Request::FailoverChecks) {
-            Ok(Some(Response::FailoverChecks(results))) => self.with_starts(results).map(Some),
+            Ok(Some(Response::FailoverChecks(results))) => self.with_records(results).map(Some),
             Ok(Some(other)) => bail!("unexpected response from the daemon: {other:?}"),
             Ok(None) => Ok(None),
             // This is a remote node, and its cluster runs Pacemaker.
@@ -205,18 +205,25 @@ impl Cluster {
         Ok(cib_store::acl::may_be_filtered(view) && self.failover_checks()?.is_none())
     }
 
-    /// Adds the members' records of starts. A remote node does not serve them.
-    fn with_starts(&mut self, mut results: Results) -> anyhow::Result<Results> {
+    /// Adds the members' records of evidence. A remote node does not serve them.
+    fn with_records(&mut self, mut results: Results) -> anyhow::Result<Results> {
         if results.is_empty() {
             return Ok(results);
         }
 
-        let mut starts = match self.ask(Request::Starts) {
-            Err(error) if is_unavailable(&error) => return Ok(results),
-            answer => payload!(answer?, Starts),
+        let mut records = match self.ask(Request::Evidence) {
+            // Fallback for 0.6.0: its daemon has only records of starts.
+            Err(error) if is_unavailable(&error) => match self.ask(Request::Starts) {
+                Err(error) if is_unavailable(&error) => return Ok(results),
+                answer => {
+                    let all = payload!(answer?, Starts).into_iter();
+                    all.map(|(member, starts)| (member, starts.into())).collect()
+                }
+            },
+            answer => payload!(answer?, Evidence),
         };
         for (member, own) in &mut results {
-            own.starts = starts.remove(member);
+            own.records = records.remove(member);
         }
         Ok(results)
     }
@@ -393,7 +400,8 @@ fn is_read_only(request: &Request) -> bool {
         | Request::DetailedProspects
         | Request::Objections
         | Request::Inquire(_)
-        | Request::Starts => true,
+        | Request::Starts
+        | Request::Evidence => true,
         _ => false,
     }
 }

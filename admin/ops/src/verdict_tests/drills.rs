@@ -2,7 +2,7 @@
 
 use crm_health::drill::{Scope, plan};
 use crm_health::failover::restarts;
-use crm_procedures::kinds::failover_drill::{Event as Step, Obstacle, Plan, foresight};
+use crm_procedures::kinds::drill::{Event as Step, Obstacle, Plan, foresight};
 use crm_readiness::{Requirement, Verdict};
 
 use super::*;

@@ -6,7 +6,7 @@ mod times;
 use crm_api::Membership;
 use crm_fencer::{Readiness, Ready};
 use crm_health::forecast::table::{Table, Verdict};
-use crm_health::forecast::{Effort, Failure, Forecast, Kind, Need, Outcome};
+use crm_health::forecast::{Effort, Event, Forecast, Kind, Loss, Need, Outcome};
 use database_replication::names;
 use database_replication::stakes::{Exemption, Listed};
 use membership_base::NodeId;
@@ -21,7 +21,7 @@ fn after(
     nodes: &[&str],
     service: &str,
 ) -> (&'static str, Option<Need>) {
-    let outlook = Forecast::new(state, Effort::QUICK).after(&Failure::new(kind, nodes));
+    let outlook = Forecast::new(state, Effort::QUICK).after(&[Event::loss(kind, nodes)]);
     let outcome = outlook.outcome_of(service).unwrap();
     let word = match outcome {
         Outcome::StaysUp => "up",
@@ -172,7 +172,7 @@ fn pair_of(cib: cib_xml::Doc, missing: &[&str]) -> ClusterState {
 fn the_remedy_for_a_lost_quorum_names_the_votes_that_would_be_missing() {
     let remedy = |kind, change: fn(&mut Membership)| {
         let state = changed(pair(WEB), |facts| change(facts.membership.as_mut().unwrap()));
-        let outlook = Forecast::new(&state, Effort::QUICK).after(&Failure::new(kind, ["n1"]));
+        let outlook = Forecast::new(&state, Effort::QUICK).after(&[Event::loss(kind, ["n1"])]);
         outlook.fates[0].outcome.cause().unwrap().remedy.text.clone()
     };
 
@@ -204,7 +204,7 @@ fn the_table_joins_nodes_and_services_that_fare_alike() {
         the witness is lost       stays up          stays up               stays up
         the nodes are split       stays up          recovered, expected    stays up
 
-        Expected: it has not yet started on the node that would take over. 'systole drill' tests that.
+        Not proven: the node that would take over has not yet served a client. 'systole drill' tests that.
         (1) Because it cannot run on n2: banned by location constraint only.
             Allow another node to run it. For its constraints, run 'systole explain old'.
         (2) Because its BMC would be off too, and nothing else can prove that the node is down.
@@ -254,7 +254,7 @@ fn a_host_with_only_corosync_keeps_quorum_but_records_nothing() {
     assert!(has_quorum(3, &["n1"]));
     assert!(!has_quorum(3, &["n1", "n3"]) && !has_quorum(2, &["n1"]));
 
-    let (state, failure) = (state(3), Failure::new(Kind::SwitchedOff, ["n1"]));
+    let (state, failure) = (state(3), Loss::new(Kind::SwitchedOff, ["n1"]));
     let outcome = Forecast::new(&state, Effort::QUICK).for_any_service(&failure);
     assert!(matches!(outcome, Outcome::Recovered(_)), "{outcome:?}");
     assert_eq!(after(&state, Kind::SwitchedOff, &["n1"], "pg"), ("down", Some(Need::Quorum)));

@@ -126,9 +126,9 @@ pub fn doubtful_starts(cluster: &mut Cluster, after: &Doc) -> anyhow::Result<Vec
     let results = cluster.failover_checks()?.unwrap_or_default();
     // Avoid the scheduler's run if no check and no start has failed.
     let mut verdicts = results.values().flat_map(|node| node.verdicts.values());
-    let records = results.values().flat_map(|node| &node.starts).flat_map(|starts| starts.values());
+    let records = results.values().flat_map(|node| &node.records).flat_map(|own| own.values());
     let has_failed_start =
-        records.flat_map(|own| own.values()).any(|start| start.failure.is_some());
+        records.flat_map(|own| own.values()).any(|record| record.failure().is_some());
     if !has_failed_start && !verdicts.any(|verdict| matches!(verdict, Verdict::Failed(_))) {
         return Ok(Vec::new());
     }

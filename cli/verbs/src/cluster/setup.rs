@@ -42,7 +42,7 @@ use super::shared_disks::Method;
 use super::{destroy, invitation, preflight, service, sites, witness};
 use crate::apply::prompt_yes_no;
 use crate::session::Session;
-use crate::{drill, note, pair, print_done, watchdog};
+use crate::{fence_drill, note, pair, print_done, watchdog};
 
 /// Timeout for the daemon to start, and for the cluster to become operational once all nodes have joined.
 const START_TIME: Duration = Duration::from_secs(120);
@@ -680,10 +680,10 @@ fn offer_drills(session: &mut Session, local_node: &str) -> anyhow::Result<()> {
     }
 
     for node in &fence_drills {
-        drill::confirmed(session, node, admin_ops::fence::drill::DEFAULT_TIMEOUT)?;
+        fence_drill::confirmed(session, node, admin_ops::fence::drill::DEFAULT_TIMEOUT)?;
     }
     for node in &watchdog_drills {
-        drill::of_watchdog(session, node, true, admin_ops::fence::drill::DEFAULT_TIMEOUT)?;
+        fence_drill::of_watchdog(session, node, true, admin_ops::fence::drill::DEFAULT_TIMEOUT)?;
     }
 
     outln!("To test this node, run on another node:");

@@ -364,8 +364,8 @@ impl Driver for Daemon {
         self.examine_host(Box::new(inquiry));
     }
 
-    fn save_starts(&mut self, starts: crm_readiness::Starts) {
-        self.starts.keep(starts);
+    fn save_evidence(&mut self, records: crm_readiness::Records) {
+        self.evidence.keep(records);
     }
 
     fn ask_for_objections(&mut self) {

@@ -37,10 +37,10 @@ use crate::self_fence::watchdog_search::WatchdogSearch;
 use crate::statistics::Durations;
 use crate::storage::archive::Archive;
 use crate::storage::attributes::AttributeFile;
+use crate::storage::evidence::EvidenceFile;
 use crate::storage::incidents::{self, Incidents};
 use crate::storage::last_run;
 use crate::storage::last_standing::LastStandingFile;
-use crate::storage::starts::StartsFile;
 use crate::{Options, environment, expiries, ipc};
 
 impl Daemon {
@@ -106,7 +106,7 @@ impl Daemon {
             was_last = None;
         }
 
-        let (starts_file, starts) = StartsFile::open(&options.state_dir);
+        let (evidence_file, records) = EvidenceFile::open(&options.state_dir);
 
         // Start the threads that watch this host.
         super::saved_edits::watch(options.config.clone(), sender.inputs())
@@ -150,7 +150,7 @@ impl Daemon {
         .with_voting(crate::ring::voting::voting(config, prepared.local, options.on_corosync))
         .with_tie_breaker(has_tie_breaker)
         .with_self_fencing(self_fencing)
-        .with_recorded_starts(starts)
+        .with_evidence(records)
         .with_system_uuid(&crm_runner::fence::system_uuid());
 
         // Accept tools. Their requests wait until the main loop runs.
@@ -218,7 +218,7 @@ impl Daemon {
             secret_expiry: super::secret_expiry::SecretExpiry::new(&options.state_dir),
             reboot_worker: RebootWorker::new(options.run_dir.clone(), options.state_dir.clone()),
             readiness: ReadinessJobs::new(agents.clone(), sender.inputs()),
-            starts: starts_file,
+            evidence: evidence_file,
             examinations: super::examinations::Examinations::default(),
             incidents,
             agents,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use cib_model::is_true;
 use cib_model::known_agents::{self, Rejoining};
 use common_text::command;
-use crm_procedures::kinds::failover_drill::Obstacle;
+use crm_procedures::kinds::drill::Obstacle;
 
 use super::Scope;
 use super::units::Members;

@@ -8,7 +8,7 @@ use cib_model::container::RunOptions;
 use cib_model::known_agents::{self, AgentKind};
 use cib_model::{base_name, unit_name};
 use crm_api::inquiry::Listener;
-use crm_procedures::kinds::failover_drill::Method;
+use crm_procedures::kinds::drill::Method;
 use crm_scheduler::overview::RscView;
 
 use super::units::Members;

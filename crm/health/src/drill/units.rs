@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::{INFINITY, ResourceKind, Role};
-use crm_procedures::kinds::failover_drill::{Placed, Unit};
+use crm_procedures::kinds::drill::{Placed, Unit};
 use crm_scheduler::overview::{NodeSort, Overview};
 
 use crate::failover::Survey;

@@ -1,8 +1,8 @@
-//! What the records of starts say about a service on a node.
+//! What the records of evidence say about a service on a node.
 
 use std::collections::BTreeSet;
 
-use crm_readiness::{Definition, Results, Start};
+use crm_readiness::{Definition, Failure, Record, Results, Trial};
 use crm_scheduler::overview::{NodeSort, Overview};
 
 use super::requirements;
@@ -14,42 +14,69 @@ pub enum Evidence {
     Nothing,
     /// The node has what the service is known to need.
     Checked,
-    /// The service has started there with its present definition, at this time in milliseconds since the epoch. The
-    /// time is 0 if the service runs there without a record, as on a node of an earlier release.
-    Started {
+    /// The service has run there with its present definition, at this time in milliseconds since the epoch.
+    Ran {
+        at_ms: u64,
+    },
+    /// It has also served a client there. Only this proves a recovery.
+    Served {
         at_ms: u64,
     },
 }
 
-/// The last start of a service on a node, if that was with its present definition.
-pub(super) fn last_start<'a>(
+impl Evidence {
+    pub fn at_ms(self) -> Option<u64> {
+        match self {
+            Evidence::Ran { at_ms } | Evidence::Served { at_ms } => Some(at_ms),
+            Evidence::Nothing | Evidence::Checked => None,
+        }
+    }
+}
+
+/// A failure of `subject` as a clause. `place` is `there`, or `on` with the node's name.
+pub(crate) fn describe(Failure { trial, reason }: &Failure, subject: &str, place: &str) -> String {
+    let what = match trial {
+        Trial::Start => "failed to start",
+        Trial::Probation => "failed soon after its start",
+        Trial::Drill => "failed a drill",
+        Trial::HardDrill => "failed a hard drill",
+    };
+    format!("{subject} {what} {place} ({reason})")
+}
+
+/// The records of a primitive on a node, whatever their definitions.
+pub(crate) fn records<'a>(
+    view: &Overview,
+    results: &'a Results,
+    id: &str,
+    node: usize,
+) -> impl Iterator<Item = &'a Record> {
+    let host = &view.nodes[node];
+
+    // Any member may have run the starts of a remote node.
+    let is_keeper = move |member: &str| host.sort != NodeSort::Cluster || member == &*host.name;
+    let keepers = results.iter().filter(move |(member, _)| is_keeper(member));
+    keepers.filter_map(move |(_, own)| own.records.as_ref()?.get(&*host.name)?.get(id))
+}
+
+/// The latest record of a service on a node that is for its present definition.
+pub(super) fn record<'a>(
     view: &Overview,
     results: &'a Results,
     service: &Service<'_>,
     node: usize,
-) -> Option<&'a Start> {
-    let host = &view.nodes[node];
-    // Any member may have run the starts of a remote node.
-    let keepers = results
-        .iter()
-        .filter(|(member, _)| host.sort != NodeSort::Cluster || member.as_str() == &*host.name);
-
-    let mut found: Vec<(usize, &Start)> = Vec::new();
-    for starts in keepers.filter_map(|(_, own)| own.starts.as_ref()?.get(&*host.name)) {
-        // The instances of a clone share their id, but each replica of a bundle has its own.
-        let mut seen = BTreeSet::new();
-        for ix in &service.placed {
-            let id = &*view.resources[*ix].def.id;
-            if seen.insert(id)
-                && let Some(start) = starts.get(id)
-            {
-                found.push((*ix, start));
-            }
+) -> Option<&'a Record> {
+    // The instances of a clone share their id, but each replica of a bundle has its own.
+    let mut seen = BTreeSet::new();
+    let mut found = Vec::new();
+    for ix in &service.placed {
+        let id = &*view.resources[*ix].def.id;
+        if seen.insert(id) {
+            let is_current = |record: &&Record| record.definition == definition(view, *ix, node);
+            found.extend(records(view, results, id, node).filter(is_current));
         }
     }
-
-    found.retain(|(ix, start)| start.definition == definition(view, *ix, node));
-    found.into_iter().map(|(_, start)| start).max_by_key(|start| start.at_ms)
+    found.into_iter().max_by_key(|record| record.at_ms)
 }
 
 /// The definition with which a primitive would start on a node.

@@ -8,7 +8,7 @@ use crm_readiness::Results;
 use crm_scheduler::overview::overview;
 use crm_scheduler::{PlanFlags, schedule_model};
 
-use super::{Candidate, Survey};
+use super::{Candidate, Survey, describe};
 
 /// A warning for each service that the next plan would start on a node that is not ready for it.
 pub fn doubtful_starts(model: Arc<Model>, results: &Results) -> Vec<String> {
@@ -32,10 +32,9 @@ pub fn doubtful_starts(model: Arc<Model>, results: &Results) -> Vec<String> {
         };
 
         let name = survey.services[*at].name;
-        if let Some(reason) = survey.uncleared_failure(*at, node) {
-            warnings.insert(format!(
-                "{name} may fail to start on {target}, as it did last time: {reason}"
-            ));
+        if let Some(failure) = survey.uncleared_failure(*at, node) {
+            let failure = describe(failure, "it", "there");
+            warnings.insert(format!("{name} may not work on {target}: {failure}"));
         } else if let Candidate::NotReady { reason, remedy } = survey.candidate(*at, node) {
             warnings.insert(format!(
                 "{name} will probably fail to start on {target}, which is not ready: {reason}; {remedy}"

@@ -8,7 +8,7 @@ use cib_model::known_agents::{self, AgentKind};
 use cib_model::reachability::{self, Unreachable};
 use cib_model::{INFINITY, ResourceKind, Role, exit_status_text};
 use common_text::command;
-use crm_readiness::{Check, Requirement, Results, Start, Verdict};
+use crm_readiness::{Check, Failure, Finding, Record, Requirement, Results, Trial, Verdict};
 use crm_scheduler::overview::{NodeSort, Overview};
 use crm_service::UNREADY;
 
@@ -72,7 +72,7 @@ impl Ban {
 const BAN_PREFIX: &str = "systole-not-ready-";
 
 /// What ends a doubt that no check can resolve. It names no service, so that one note stands for all.
-const HOW_TO_FIND_OUT: &str = "no start has proved that node yet, so run 'systole drill'";
+const HOW_TO_FIND_OUT: &str = "it is not known to have run there, so run 'systole drill'";
 
 /// An address that a node needs in order to run a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -291,7 +291,15 @@ impl<'a> Survey<'a> {
             // The standby of a database is active, and may still be unable to take over.
             let attribute = format!("{UNREADY}{id}");
             let verdict = host.attrs.iter().find(|(name, _)| **name == *attribute);
-            return verdict.map_or(Candidate::Active, |(_, reason)| unready_standby(reason));
+            if let Some((_, reason)) = verdict {
+                return unready_standby(reason);
+            }
+
+            let is_standby = self.promoted_on(at).is_some_and(|primary| primary != node);
+            return match is_standby.then(|| self.failure(at, node)).flatten() {
+                Some(failure) if failure.trial >= Trial::Drill => self.doubted(at, node, failure),
+                _ => Candidate::Active,
+            };
         }
         if let Some(reason) = self.exclusion(at, node) {
             return Candidate::Excluded(reason);
@@ -310,30 +318,55 @@ impl<'a> Survey<'a> {
     pub fn evidence(&self, at: usize, node: usize) -> Evidence {
         let name = &*self.view.nodes[node].name;
         let state = self.states(at).iter().find(|(known, _)| known == name).map(|(_, state)| state);
-        let started = self.last_start(at, node).filter(|start| start.failure.is_none());
 
-        match (state, started) {
-            // A service that has opted out of the checks has no state.
-            (Some(Candidate::Active | Candidate::Ready) | None, Some(start)) => {
-                Evidence::Started { at_ms: start.at_ms }
+        match (state, self.record(at, node)) {
+            (
+                Some(Candidate::Unknown(_) | Candidate::NotReady { .. } | Candidate::Excluded(_)),
+                _,
+            ) => Evidence::Nothing,
+            (_, Some(&Record { finding: Finding::Served, at_ms, .. })) => {
+                Evidence::Served { at_ms }
             }
-            (Some(Candidate::Active), None) => Evidence::Started { at_ms: 0 },
-            (Some(Candidate::Ready), None) => Evidence::Checked,
-            _ => Evidence::Nothing,
+            (_, Some(&Record { finding: Finding::Ran, at_ms, .. })) => Evidence::Ran { at_ms },
+            (Some(Candidate::Active | Candidate::Ready), _) => Evidence::Checked,
+            // A service that has opted out of the checks has no state.
+            (None, _) => Evidence::Nothing,
         }
     }
 
-    fn last_start(&self, at: usize, node: usize) -> Option<&'a Start> {
-        evidence::last_start(self.view, self.results, &self.services[at], node)
+    fn record(&self, at: usize, node: usize) -> Option<&'a Record> {
+        evidence::record(self.view, self.results, &self.services[at], node)
     }
 
-    /// The reason why the last start on a node has failed, if nothing else speaks against that node any more.
-    pub(crate) fn uncleared_failure(&self, at: usize, node: usize) -> Option<&'a str> {
-        let failure = self.last_start(at, node)?.failure.as_deref()?;
+    fn failure(&self, at: usize, node: usize) -> Option<&'a Failure> {
+        self.record(at, node)?.failure()
+    }
+
+    /// The failure on a node, if nothing else speaks against that node any more.
+    pub(crate) fn uncleared_failure(&self, at: usize, node: usize) -> Option<&'a Failure> {
+        let failure = self.failure(at, node)?;
         matches!(self.candidate(at, node), Candidate::Unknown(_)).then_some(failure)
     }
 
-    /// The command that says that the cause of a failed start is gone.
+    /// The failures on record, as clauses.
+    pub fn standing_failures(&self) -> Vec<String> {
+        let mut found = Vec::new();
+        for (at, node) in self.watched().flat_map(|at| self.nodes().map(move |node| (at, node))) {
+            if let Some(failure) = self.failure(at, node) {
+                let place = format!("on {}", self.view.nodes[node].name);
+                found.push(evidence::describe(failure, self.services[at].name, &place));
+            }
+        }
+        found
+    }
+
+    fn doubted(&self, at: usize, node: usize, failure: &Failure) -> Candidate {
+        let failure = evidence::describe(failure, "it", "there");
+        let command = self.repaired_command(at, node);
+        Candidate::Unknown(format!("{failure}; once the cause is repaired, run {command}"))
+    }
+
+    /// The command that says that the cause of a failure is gone.
     pub(crate) fn repaired_command(&self, at: usize, node: usize) -> common_text::CommandLine {
         let node = &*self.view.nodes[node].name;
         command!("systole resource cleanup {} --node {} --repaired", self.services[at].name, node)
@@ -462,7 +495,7 @@ impl<'a> Survey<'a> {
         (needs.into_iter().map(step).collect(), is_complete)
     }
 
-    /// A defect outranks a failed start, which outranks a doubt. A successful start resolves most doubts.
+    /// A defect outranks a failure, which outranks a doubt. A confirmed start resolves most doubts.
     fn checked(&self, at: usize, node: usize) -> Candidate {
         let host = &self.view.nodes[node];
         let checker = self.checker_of(node).map(|member| &*self.view.nodes[member].name);
@@ -474,8 +507,8 @@ impl<'a> Survey<'a> {
                 }
             }));
         };
-        let last_start = self.last_start(at, node);
-        let has_started = last_start.is_some_and(|start| start.failure.is_none());
+        let record = self.record(at, node);
+        let has_run = record.is_some_and(Record::has_run);
 
         let (steps, is_complete) = self.steps(at, node);
         let mut doubt = None;
@@ -493,11 +526,11 @@ impl<'a> Survey<'a> {
                 }
                 (Some(Verdict::Failed(_)), Some(provider))
                     if self.is_its_device(&check.requirement, provider)
-                        || (has_started && self.brings_provider(at, node, &check.requirement)) =>
+                        || (has_run && self.brings_provider(at, node, &check.requirement)) =>
                 {
                     continue;
                 }
-                (Some(Verdict::Unknown(_)) | None, _) if has_started => continue,
+                (Some(Verdict::Unknown(_)) | None, _) if has_run => continue,
                 (Some(Verdict::Failed(reason)), Some(provider)) => format!(
                     "it depends on {provider}, which has not taken over there ({reason}); {HOW_TO_FIND_OUT}"
                 ),
@@ -507,13 +540,10 @@ impl<'a> Survey<'a> {
             doubt.get_or_insert(reason);
         }
 
-        if let Some(Start { failure: Some(reason), .. }) = last_start {
-            let command = self.repaired_command(at, node);
-            return Candidate::Unknown(format!(
-                "its last start there failed ({reason}); once the cause is repaired, run {command}"
-            ));
+        if let Some(failure) = record.and_then(Record::failure) {
+            return self.doubted(at, node, failure);
         }
-        if !is_complete && !has_started {
+        if !is_complete && !has_run {
             doubt.get_or_insert_with(|| {
                 format!(
                     "its agent cannot safely check its needs, and {HOW_TO_FIND_OUT}, or set the meta-attribute \

@@ -1,16 +1,18 @@
 //! Why a service would not be served, and what to do about that beforehand.
 
+use cib_model::known_agents::{self, AgentKind};
 use cib_model::{INFINITY, base_name, parse_score};
 use crm_fencer::prospect::FailureCause;
 use crm_scheduler::overview::{NodeSort, NodeView, Overview};
 use crm_service::{Command, Remedy};
 
 use super::Forecast;
+use super::incidents::Crash;
 use super::outcome::{Cause, Need, Outcome};
 use super::side::{Course, Side};
 use super::votes::Partition;
-use crate::failover::Candidate;
 use crate::failover::promotion::{self, Occasion};
+use crate::failover::{Candidate, describe};
 use crate::names::joined;
 use crate::services::lineage;
 use crate::state::ClusterState;
@@ -37,8 +39,8 @@ pub(super) fn unsettled(cluster: &ClusterState) -> Option<Cause> {
     Some(Cause::new(Need::Facts, reason, Remedy::wait("Ask again in half a minute")))
 }
 
-/// Absent nodes that were never fenced may still run. If they are half of the cluster, the witness gives them its
-/// vote once this partition has lost it, and they take over.
+/// An absent node that was never fenced may still run, and the other absent ones may have joined it since. If they are
+/// half of the cluster, the witness gives them its vote once this partition has lost it, and they take over.
 pub(super) fn unfenced_half(forecast: &Forecast<'_>, partition: &Partition) -> Option<Cause> {
     let cluster = forecast.cluster;
     if !forecast.has_witness() || !forecast.votes.is_quorate() || partition.standing.is_quorate {
@@ -47,12 +49,12 @@ pub(super) fn unfenced_half(forecast: &Forecast<'_>, partition: &Partition) -> O
 
     let all =
         Vec::from_iter(cluster.view.nodes.iter().filter(|node| node.sort == NodeSort::Cluster));
-    let unfenced = all.iter().filter(|node| node.unclean && cluster.is_absent(&node.name));
-    let names = Vec::from_iter(unfenced.map(|node| node.name.to_string()));
-    if names.is_empty() || names.len() * 2 < all.len() {
+    let absent = Vec::from_iter(all.iter().filter(|node| cluster.is_absent(&node.name)));
+    if !absent.iter().any(|node| node.unclean) || absent.len() * 2 < all.len() {
         return None;
     }
 
+    let names = Vec::from_iter(absent.iter().map(|node| node.name.to_string()));
     let reason =
         format!("only {} could take over, which may or may not be running", joined(&names, "and"));
     Some(Cause::new(Need::Facts, reason, run("For the state of the fence, run", &["health"])))
@@ -189,25 +191,37 @@ fn remedy_for_power(forecast: &Forecast<'_>) -> Remedy {
 pub(super) fn doubt_about_node(forecast: &Forecast<'_>, at: usize, node: &str) -> Option<Cause> {
     let survey = &forecast.survey;
     let service = survey.services[at].name;
-    if forecast.unserved.contains(&(service.to_owned(), node.to_owned())) {
-        let reason = format!("on {node}: it started in a drill, but did not serve its clients");
-        let remedy = run("Once that is repaired, run", &["drill", "--service", service]);
-        return Some(Cause::new(Need::Node, reason, remedy).about(service));
-    }
 
     let why = match survey.states(at).iter().find(|(name, _)| name == node) {
         Some((_, Candidate::Unknown(why))) => why.clone(),
         Some(_) => return None,
-        // A service that has opted out of the checks still has a record of its starts.
+        // A service that has opted out of the checks still has its record.
         None => {
             let index = survey.view.nodes.iter().position(|known| *known.name == *node)?;
-            format!("its last start there failed ({})", survey.uncleared_failure(at, index)?)
+            describe(survey.uncleared_failure(at, index)?, "it", "there")
         }
     };
 
     let remedy = run("For the checks of each node, run", &["readiness"]);
     let cause = Cause::new(Need::Node, format!("on {node}: {why}"), remedy);
     forecast.cluster.is_live.then(|| cause.about(service))
+}
+
+/// The agent of a promotable service replicates its data, and only a workload of our own reports how far. A block
+/// device is the exception: it is promoted only with current data.
+pub(super) fn unseen_data(forecast: &Forecast<'_>, at: usize) -> Option<Cause> {
+    let survey = &forecast.survey;
+    let service = &survey.services[at];
+    let def = &survey.view.resources[service.instances[0]].def;
+    let has_data = !matches!(known_agents::of(def).kind, AgentKind::Inert | AgentKind::BlockDevice);
+    if !has_data || survey.promoted_on(at).is_none() || forecast.cluster.service(&def.id).is_some()
+    {
+        return None;
+    }
+
+    let reason = "it replicates by itself, so Systole cannot tell whether the standby has its data";
+    let remedy = Remedy::repair("Watch its replication with its own tools");
+    Some(Cause::new(Need::Replication, reason, remedy).about(service.name))
 }
 
 /// The outcome for a service that a side does not serve in the end. Of several causes, the most lasting one counts.
@@ -221,8 +235,14 @@ pub(super) fn of_outage(
     let service = &forecast.survey.services[at];
 
     let mut placed = service.placed.iter().map(|ix| &view.resources[*ix]);
-    if course.has_lost_instance && !placed.any(|rsc| rsc.managed) {
+    if (course.has_lost_instance || course.crash.is_some()) && !placed.any(|rsc| rsc.managed) {
         return Outcome::StaysDown(unmanaged(&forecast.cluster.view, service.placed[0]));
+    }
+
+    if let Some(crash) = course.crash
+        && let Some(cause) = unhandled(side, crash, service.name)
+    {
+        return Outcome::StaysDown(cause.about(service.name));
     }
 
     let is_reset = |node: &&String| forecast.fences.is_reset(&side.partition, node);
@@ -256,7 +276,27 @@ pub(super) fn of_outage(
         return outcome;
     }
 
-    Outcome::StaysDown(placement.cause(at, planned.obstacles(forecast, at)))
+    Outcome::StaysDown(placement.cause(at, planned.obstacles(forecast, &side.partition.lost, at)))
+}
+
+/// Why the cluster does not try to recover an instance that has died.
+fn unhandled(side: &Side, crash: &Crash<'_>, name: &str) -> Option<Cause> {
+    if crash.monitor_interval.is_none() {
+        let is_promoted = crash.resource.role == cib_model::Role::Promoted;
+        let monitor = if is_promoted { "monitor with role=Promoted" } else { "recurring monitor" };
+        let remedy = Remedy::repair("Add one with 'systole resource op add'");
+        return Some(Cause::new(Need::Monitor, format!("it has no {monitor}"), remedy));
+    }
+
+    let view = side.planned.as_ref()?.overview();
+    let mut own = view.resources.iter().filter(|rsc| rsc.def.id == crash.resource.def.id);
+    let failed = own.find(|rsc| rsc.failure_ignored || rsc.blocked)?;
+    let remedy = run("After such a failure, run", &["resource", "cleanup", name]);
+    Some(if failed.blocked {
+        Cause::new(Need::Operator, "it is blocked until an operator intervenes", remedy)
+    } else {
+        Cause::new(Need::Monitor, "its failure is ignored (on-fail=ignore)", remedy)
+    })
 }
 
 fn unmanaged(view: &Overview, instance: usize) -> Cause {

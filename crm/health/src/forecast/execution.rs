@@ -7,7 +7,7 @@ use std::time::Duration;
 use cib_model::base_name;
 use crm_api::prospects::Throttle;
 use crm_graph::{Action, ActionKind, Transition};
-use crm_procedures::kinds::failover_drill::report::Report;
+use crm_procedures::kinds::drill::report::Report;
 use crm_scheduler::overview::Overview;
 
 use super::outcome::Delay;
@@ -89,29 +89,6 @@ impl Durations {
         let of_resource = self.0.entry(base_name(resource).to_owned()).or_default();
         let known = of_resource.entry(operation.to_owned()).or_default();
         *known = time.max(*known);
-    }
-
-    /// The time until the last start or promotion of these transitions has ended, if there is one. Fences count as zero.
-    pub fn until_active(
-        &self,
-        transitions: &[Transition],
-        unmeasured: &mut BTreeSet<String>,
-    ) -> Option<Duration> {
-        let mut begin = Delay::default();
-        let mut last = None;
-        for transition in transitions {
-            let ends = self.execute(transition, &Throttle::default(), begin, |_| None, unmeasured);
-            for (action, end) in ends {
-                let End::Done { after, .. } = end else { continue };
-                if after.total() > begin.total() {
-                    begin = after;
-                }
-                if matches!(&*action.operation, "start" | "promote") && agent_of(action).is_some() {
-                    last = last.max(Some(after.total()));
-                }
-            }
-        }
-        last
     }
 
     /// The actions in an order in which they could be executed, each with its end. An action begins once its inputs

@@ -9,7 +9,7 @@ use crm_api::prospects::{Prospects, Throttle};
 use crm_fencer::prospect::{Confirmation, FailureCause, Loss, Prospect, Request};
 use crm_fencer::{Configuration, Race, Ready};
 use crm_graph::Action;
-use crm_procedures::kinds::drill::{self, DrillResult};
+use crm_procedures::kinds::fence_drill::{self, DrillResult};
 use crm_scheduler::overview::NodeSort;
 use membership_quorum::Standing;
 
@@ -34,6 +34,13 @@ pub(super) struct DetectionTimes {
     pub(super) plan_at: Duration,
     /// The part of the grace period that is skipped because fence devices read the lost nodes as off.
     grace_left: Duration,
+}
+
+impl DetectionTimes {
+    /// For an event that loses no node.
+    pub(super) fn after(time: Duration) -> DetectionTimes {
+        DetectionTimes { view_at: Duration::ZERO, plan_at: time, grace_left: Duration::ZERO }
+    }
 }
 
 impl<'a> Fences<'a> {
@@ -152,7 +159,7 @@ impl<'a> Fences<'a> {
     /// How long the fence of a node's last drill has taken.
     fn drilled(&self, target: &str) -> Option<Duration> {
         let node = self.cluster.view.nodes.iter().find(|node| *node.name == *target)?;
-        let (_, value) = node.attrs.iter().find(|(name, _)| **name == *drill::ATTRIBUTE)?;
+        let (_, value) = node.attrs.iter().find(|(name, _)| **name == *fence_drill::ATTRIBUTE)?;
         match DrillResult::split(value)? {
             (_, DrillResult::Passed { fenced_after, .. }) => Some(fenced_after),
             _ => None,

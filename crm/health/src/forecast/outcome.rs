@@ -68,12 +68,18 @@ pub enum Need {
     Exclusion,
     /// A copy with all acknowledged writes.
     Data,
+    /// A view of a replication that an agent manages.
+    Replication,
     /// Enough standbys that can serve, besides that copy.
     Standby,
     /// A node that can run the service.
     Node,
     /// An instance with a promotion score.
     Score,
+    /// A monitor whose failure counts.
+    Monitor,
+    /// An operator, because the failure blocks the service.
+    Operator,
     /// The cluster must be allowed to act.
     Management,
     /// The forecast itself lacks facts or time.

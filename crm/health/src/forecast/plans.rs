@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cib_model::{
-    Blocks, Constraint, Location, LocationTarget, Model, NodeDef, NodeState, NodeType,
-};
+use cib_model::{Constraint, Location, LocationTarget, Model};
 use crm_graph::{Action, ActionKind, Synapse, Transition};
 use crm_scheduler::explain::{Obstacles, obstacles};
-use crm_scheduler::overview::{NodeSort, NodeView};
+use crm_scheduler::overview::{NodeSort, NodeView, Overview, overview};
 use crm_scheduler::{Change, PlanFlags, schedule_model};
 
 use super::Forecast;
 use super::data::{self, Effect};
+use super::incidents::Incidents;
+use super::suppose::{mark_as_lost, set_attribute, set_transient};
 use super::votes::Partition;
 use crate::failover::Ban;
 
@@ -39,16 +39,31 @@ pub(super) struct Planned {
 }
 
 impl Planned {
+    /// The state that the plan starts from.
+    pub(super) fn overview(&self) -> Overview {
+        overview(Arc::clone(&self.model), self.model.now)
+    }
+
     /// Why the scheduler leaves a service stopped or unpromoted.
-    pub(super) fn obstacles(&self, forecast: &Forecast<'_>, at: usize) -> Option<&Obstacles> {
+    pub(super) fn obstacles(
+        &self,
+        forecast: &Forecast<'_>,
+        lost: &BTreeSet<String>,
+        at: usize,
+    ) -> Option<&Obstacles> {
         let all = self.obstacles.get_or_init(|| {
             let survey = &forecast.survey;
             let id = |at: usize| &*survey.view.resources[survey.services[at].placed[0]].id;
-            let changed: BTreeSet<usize> = self
+            let mut changed: BTreeSet<usize> = self
                 .changes
                 .iter()
                 .filter_map(|change| forecast.serving.service_of(change.resource.as_deref()?))
                 .collect();
+
+            // Without fencing, the plan takes the services of a lost node as stopped already.
+            let is_lost = |node: &usize| lost.contains(&*survey.view.nodes[*node].name);
+            let services = 0..survey.services.len();
+            changed.extend(services.filter(|at| survey.services[*at].nodes.iter().any(is_lost)));
 
             let mut found =
                 obstacles(&self.model, self.model.now, changed.iter().map(|at| id(*at)));
@@ -60,16 +75,22 @@ impl Planned {
 
 impl Forecast<'_> {
     /// `None` if the forecast has used up its effort.
-    pub(super) fn plan(&self, partition: &Partition) -> Option<Rc<Planned>> {
+    pub(super) fn plan(
+        &self,
+        partition: &Partition,
+        incidents: &Incidents<'_>,
+    ) -> Option<Rc<Planned>> {
         let key = (partition.lost.clone(), partition.standing.is_quorate);
-        if let Some(planned) = self.plans.borrow().get(&key) {
+        if let Some(planned) = self.plans.borrow().get(&key).filter(|_| incidents.is_empty()) {
             return Some(Rc::clone(planned));
         }
         self.plans_left.set(self.plans_left.get().checked_sub(1)?);
 
-        let data = self.effects_on_data(&partition.lost);
-        let mut bans = self.survey.bans();
-        let mut model = self.model_of(partition);
+        let is_whole = partition.lost.is_empty() && !incidents.is_empty();
+        let data = if is_whole { BTreeMap::new() } else { self.effects_on_data(&partition.lost) };
+        let mut bans =
+            if is_whole && self.is_for_planned_work { Vec::new() } else { self.survey.bans() };
+        let mut model = self.model_of(partition, incidents);
         for ban in &bans {
             model.constraints.push(constraint(ban, None));
         }
@@ -89,7 +110,9 @@ impl Forecast<'_> {
             }
 
             for ((node, name), value) in &new {
-                self.set_transient(Arc::make_mut(&mut model), node, (name, value));
+                for node in self.cluster.view.nodes.iter().filter(|known| *known.name == **node) {
+                    set_transient(Arc::make_mut(&mut model), node, (name, value));
+                }
             }
             attributes.extend(new);
 
@@ -108,19 +131,10 @@ impl Forecast<'_> {
             model,
             obstacles,
         });
-        self.plans.borrow_mut().insert(key, Rc::clone(&planned));
-        Some(planned)
-    }
-
-    fn set_transient(&self, model: &mut Model, node: &str, pair: (&str, &str)) {
-        let Some(node) = self.cluster.view.nodes.iter().find(|known| *known.name == *node) else {
-            return;
-        };
-        for state in model.node_states.iter_mut().filter(|state| is_state_of(state, node)) {
-            // The first block that has a name decides.
-            let known = state.transient.take().unwrap_or_default();
-            state.transient = Some(Blocks([Blocks::of(&[pair]).0, known.0].concat()));
+        if incidents.is_empty() {
+            self.plans.borrow_mut().insert(key, Rc::clone(&planned));
         }
+        Some(planned)
     }
 
     fn effects_on_data(&self, lost: &BTreeSet<String>) -> BTreeMap<usize, Effect> {
@@ -157,9 +171,9 @@ impl Forecast<'_> {
     }
 
     /// The CIB as the partition's DC would have written it.
-    fn model_of(&self, partition: &Partition) -> Model {
+    fn model_of(&self, partition: &Partition, incidents: &Incidents<'_>) -> Model {
         let view = &self.cluster.view;
-        let mut model = view.model().clone();
+        let mut model = incidents.model(self);
         model.no_quorum_panic |= model.have_quorum && !partition.standing.is_quorate;
         model.have_quorum = partition.standing.is_quorate;
 
@@ -254,37 +268,6 @@ fn attribute_of(action: &Action) -> Option<(&str, String)> {
     let name =
         action.attribute("name").map_or_else(|| format!("opa-{}", resource.id), str::to_owned);
     Some((action.on_node.as_deref()?, name))
-}
-
-fn is_state_of(state: &NodeState, node: &NodeView) -> bool {
-    state.id.as_ref() == Some(&node.id) || state.name.as_ref() == Some(&node.name)
-}
-
-fn mark_as_lost(model: &mut Model, node: &NodeView) {
-    for state in &mut model.node_states {
-        if is_state_of(state, node) {
-            state.in_ccm = Some("false".into());
-            state.crmd = Some("offline".into());
-            state.join = Some("down".into());
-            state.transient = None;
-        }
-    }
-}
-
-fn set_attribute(model: &mut Model, host: &NodeView, pair: (&str, &str)) {
-    let attrs = Blocks::of(&[pair]);
-    match model.nodes.iter_mut().find(|node| node.name == host.name) {
-        Some(node) => node.attrs.0 = [attrs.0, node.attrs.0.clone()].concat(),
-        // A remote node need not have an entry.
-        None => model.nodes.push(NodeDef {
-            id: host.id.clone(),
-            name: host.name.clone(),
-            kind: Some(NodeType::Remote),
-            score: 0,
-            attrs,
-            utilization: Blocks::default(),
-        }),
-    }
 }
 
 fn constraint(ban: &Ban, role: Option<&str>) -> Constraint {

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cib_model::{ResourceKind, Role, base_name};
-use crm_fencer::prospect::{Confirmation, Doubt, Power};
+use crm_fencer::prospect::{Confirmation, Doubt, FailureCause, Power};
 use crm_graph::{Action, ActionKind};
 use crm_scheduler::overview::{NodeSort, NodeView};
 use membership_base::mutant::{Mutant, mutant};
@@ -13,12 +13,13 @@ use membership_base::mutant::{Mutant, mutant};
 use super::data::Effect;
 use super::execution::End;
 use super::fences::{DetectionTimes, FenceResult};
+use super::incidents::{Crash, Incidents};
 use super::inheritance::Fates;
 use super::outcome::{Cause, Delay, Need, Outcome};
 use super::placement::Placement;
 use super::plans::{Planned, fence_target};
 use super::votes::Partition;
-use super::{Failure, Fate, Forecast, Kind, Outlook, causes};
+use super::{Fate, Forecast, Kind, Loss, Outlook, causes};
 use crate::failover::{Evidence, Survey};
 use crate::services::lineage;
 use crate::state::ClusterState;
@@ -75,6 +76,11 @@ impl<'a> Serving<'a> {
         self.primitives.get(self.instance_id(id)).copied()
     }
 
+    /// Whether a service is not served by this node now.
+    pub(super) fn is_new_node(&self, at: usize, node: &str) -> bool {
+        self.services[&at].instances.iter().all(|(_, own)| *own.name != *node)
+    }
+
     /// The instances of an anonymous clone have a number only in some places.
     fn instance_id<'i>(&self, id: &'i str) -> &'i str {
         if self.primitives.contains_key(id) { id } else { base_name(id) }
@@ -99,28 +105,36 @@ pub(super) struct Course<'t> {
     serving: BTreeMap<(&'t str, &'t str), Option<End<'t>>>,
     /// An instance that served is on a lost node.
     pub(super) has_lost_instance: bool,
+    /// An instance that served has died.
+    pub(super) crash: Option<&'t Crash<'t>>,
     /// The node for whose fence a start or promotion waits.
     pub(super) stuck_at: Option<&'t str>,
 }
 
 impl Side {
     /// The side of the nodes that have not failed.
-    pub(super) fn after(forecast: &Forecast<'_>, failure: &Failure) -> Side {
-        let power = match failure.kind {
+    pub(super) fn after(forecast: &Forecast<'_>, loss: &Loss, incidents: &Incidents<'_>) -> Side {
+        let power = match loss.kind {
             Kind::SwitchedOff => Power::Off,
             Kind::CutOff | Kind::Split => Power::On,
             Kind::LostPower | Kind::WitnessLost => Power::Lost,
         };
-        let lost = failure.nodes.iter().map(String::as_str).collect();
-        Side::of(
-            forecast,
-            forecast.votes.partition(&lost, failure.kind != Kind::WitnessLost, power),
-        )
+        let lost = loss.nodes.iter().map(String::as_str).collect();
+        let partition = forecast.votes.partition(&lost, loss.kind != Kind::WitnessLost, power);
+        Side::of(forecast, partition, incidents)
     }
 
-    pub(super) fn of(forecast: &Forecast<'_>, partition: Partition) -> Side {
-        let detection = forecast.fences.detection_times(&forecast.votes, &partition);
-        let planned = forecast.plan(&partition);
+    pub(super) fn of(
+        forecast: &Forecast<'_>,
+        partition: Partition,
+        incidents: &Incidents<'_>,
+    ) -> Side {
+        let detection = if partition.lost.is_empty() && !incidents.is_empty() {
+            DetectionTimes::after(incidents.detection())
+        } else {
+            forecast.fences.detection_times(&forecast.votes, &partition)
+        };
+        let planned = forecast.plan(&partition, incidents);
         let mut side = Side {
             partition,
             detection,
@@ -130,8 +144,8 @@ impl Side {
             unmeasured: BTreeSet::new(),
         };
 
-        side.foresee_fences(forecast);
-        let mut courses = side.begin_courses(forecast);
+        side.foresee_fences(forecast, incidents);
+        let mut courses = side.begin_courses(forecast, incidents);
         if let Some(planned) = &planned {
             side.follow(forecast, planned, &mut courses);
         }
@@ -161,7 +175,7 @@ impl Side {
         self.fates = fates;
     }
 
-    fn foresee_fences(&mut self, forecast: &Forecast<'_>) {
+    fn foresee_fences(&mut self, forecast: &Forecast<'_>, incidents: &Incidents<'_>) {
         if !forecast.fences.are_enabled() {
             return;
         }
@@ -184,6 +198,8 @@ impl Side {
                 node,
                 action,
             );
+            let result =
+                if incidents.fails_fence_of(node) { Err(FailureCause::Broken) } else { result };
             self.fences.insert(node.to_owned(), (result, action.is_some()));
         }
     }
@@ -200,13 +216,29 @@ impl Side {
             || [node, host].iter().any(|one| self.partition.lost.contains(&*one.name))
     }
 
-    fn begin_courses<'t>(&self, forecast: &Forecast<'t>) -> BTreeMap<usize, Course<'t>> {
+    fn begin_courses<'t>(
+        &self,
+        forecast: &'t Forecast<'_>,
+        incidents: &'t Incidents<'t>,
+    ) -> BTreeMap<usize, Course<'t>> {
+        let nodes = &forecast.cluster.view.nodes;
         let mut courses = BTreeMap::new();
         for (at, served) in &forecast.serving.services {
             let mut course = Course::default();
             for (id, node) in &served.instances {
+                // The resource inside a bundle dies with its container.
+                let host = node.host.map_or(*node, |ix| &nodes[ix]);
+                let is_its = |crash: &&Crash<'_>| {
+                    crash.at == *at
+                        && [node.name.as_ref(), host.name.as_ref()].contains(&&*crash.node.name)
+                };
+
                 if self.has_lost(forecast, node) {
                     course.has_lost_instance = true;
+                } else if course.crash.is_none()
+                    && let Some(crash) = incidents.crashes.iter().find(is_its)
+                {
+                    course.crash = Some(crash);
                 } else {
                     course.serving.insert((*id, &*node.name), None);
                 }
@@ -253,7 +285,10 @@ impl Side {
         let loses_remote_node =
             self.partition.lost.iter().any(|node| forecast.votes.id_of(node).is_none());
         let is_minimum = loses_remote_node || planned.takes_several_transitions;
-        let begin = Delay { detection: self.detection.plan_at, is_minimum, ..Delay::default() };
+        // A crash counts with the whole interval of its monitor.
+        let is_maximum = courses.values().any(|course| course.crash.is_some());
+        let begin =
+            Delay { detection: self.detection.plan_at, is_minimum, is_maximum, ..Delay::default() };
 
         let mut unmeasured = BTreeSet::new();
         let ends = forecast.durations.execute(
@@ -290,9 +325,11 @@ impl Side {
                 None if self.planned.is_none() => Outcome::Unknown(causes::too_large()),
                 None => Outcome::StaysUp,
                 Some(_) if forecast.fences.is_reset(&self.partition, node) => continue,
-                Some(end) if forecast.assumes_starts => self.outcome_of_wait(forecast, *end),
+                Some(end) if forecast.is_for_planned_work => self.outcome_of_wait(forecast, *end),
                 Some(end) => {
-                    let doubt = causes::doubt_about_node(forecast, at, node);
+                    let is_new_node = forecast.serving.is_new_node(at, node);
+                    let doubt = causes::doubt_about_node(forecast, at, node)
+                        .or_else(|| causes::unseen_data(forecast, at).filter(|_| is_new_node));
                     let outcome = self.outcome_of_wait(forecast, *end);
                     doubt.map_or(outcome.clone(), |doubt| outcome.or_worse(Outcome::Unknown(doubt)))
                 }
@@ -518,9 +555,14 @@ impl Side {
 
     pub(super) fn into_outlook<'a>(self, forecast: &Forecast<'a>) -> Outlook<'a> {
         let mut unfenced = Vec::new();
-        for node in &self.partition.lost {
-            if matches!(self.fences.get(node), Some((Err(_), _))) {
+        let mut fenced = Vec::new();
+        for (node, (result, _)) in &self.fences {
+            let mut known = forecast.cluster.view.nodes.iter();
+            let is_guest = known.any(|own| *own.name == **node && own.sort == NodeSort::Guest);
+            if result.is_err() {
                 unfenced.push((node.clone(), self.why_unfenced(forecast, node)));
+            } else if !is_guest && !self.partition.lost.contains(node) {
+                fenced.push(node.clone());
             }
         }
 
@@ -536,7 +578,14 @@ impl Side {
 
         let changes =
             self.planned.map_or_else(|| Rc::from([]), |planned| Rc::clone(&planned.changes));
-        Outlook { fates, lost: self.partition.lost, unfenced, changes, unmeasured: self.unmeasured }
+        Outlook {
+            fates,
+            lost: self.partition.lost,
+            fenced,
+            unfenced,
+            changes,
+            unmeasured: self.unmeasured,
+        }
     }
 }
 

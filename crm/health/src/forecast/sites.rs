@@ -2,7 +2,7 @@
 
 use cib_model::{SITE_ATTRIBUTE, Sites};
 
-use super::{Failure, Forecast, Kind};
+use super::{Forecast, Kind, Loss};
 use crate::names::joined;
 
 pub(super) struct Site {
@@ -13,9 +13,9 @@ pub(super) struct Site {
 }
 
 impl Site {
-    pub(super) fn failure(&self, kind: Kind) -> Failure {
+    pub(super) fn failure(&self, kind: Kind) -> Loss {
         let loses_witness = kind == Kind::LostPower && self.has_witness;
-        Failure::new(if loses_witness { Kind::WitnessLost } else { kind }, &self.nodes)
+        Loss::new(if loses_witness { Kind::WitnessLost } else { kind }, &self.nodes)
     }
 }
 

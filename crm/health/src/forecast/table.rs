@@ -10,14 +10,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crm_procedures::kinds::failover_drill::report;
+use crm_procedures::kinds::drill::report;
 use crm_scheduler::overview::NodeSort;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 pub use super::notes::Note;
 use super::notes::{Draft, Drafts};
-use super::{Delay, Failure, Forecast, Kind, Need, Outcome, sites};
+use super::{Delay, Event, Forecast, Kind, Loss, Need, Outcome, sites};
 use crate::failover::Evidence;
 use crate::names::joined;
 use crate::services::{Service, is_up, outermost};
@@ -32,7 +32,7 @@ const LINES_MAX: usize = 25;
 const NAMES_MAX: usize = 2;
 /// The names in a note, beyond which it names the exceptions if they are fewer.
 const LISTED_MAX: usize = 24;
-const EXPECTED: &str = "Expected: it has not yet started on the node that would take over. 'systole drill' tests that.";
+const UNPROVEN: &str = "Not proven: the node that would take over has not yet served a client. 'systole drill' tests that.";
 const HEADING: &str = "If this happened now";
 
 /// What each single failure would do to the running services.
@@ -92,7 +92,7 @@ pub struct Cell {
     /// For a recovery in a running cluster: the weakest evidence that the services, and those that they need, will
     /// start on the nodes that take over.
     pub evidence: Option<Basis>,
-    /// For the evidence `started`: the oldest of those starts, in milliseconds since the epoch, if it is known.
+    /// For the evidence `started` or `served`: its time, in milliseconds since the epoch.
     pub started_ms: Option<u64>,
     /// The position in `causes`, from 0.
     #[schema(value_type = Option<u64>)]
@@ -110,12 +110,13 @@ pub enum Verdict {
     StaysDown,
 }
 
-/// What a recovery rests on. Only with `started` is it proven: the service has started on that node with its present
-/// definition. With `checked`, the node has what the service is known to need.
+/// What a recovery rests on. Only with `served` is it proven: the service has served a client on that node with its present
+/// definition. With `started`, it has run there. With `checked`, the node has what the service is known to need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 #[schema(as = ForecastEvidence)]
 pub enum Basis {
+    Served,
     Started,
     Checked,
     Nothing,
@@ -124,7 +125,8 @@ pub enum Basis {
 impl Basis {
     fn of(evidence: Evidence) -> Basis {
         match evidence {
-            Evidence::Started { .. } => Basis::Started,
+            Evidence::Served { .. } => Basis::Served,
+            Evidence::Ran { .. } => Basis::Started,
             Evidence::Checked => Basis::Checked,
             Evidence::Nothing => Basis::Nothing,
         }
@@ -181,10 +183,6 @@ impl Line {
     /// Whether it is about nodes whose failure affects no service.
     fn is_harmless(&self) -> bool {
         self.outcomes.iter().all(|outcome| matches!(outcome, Outcome::StaysUp))
-    }
-
-    fn is_proven(&self, nth: usize) -> bool {
-        matches!(self.evidence[nth], Some(Evidence::Started { .. }))
     }
 
     fn is_compatible(&self, other: &Line) -> bool {
@@ -328,7 +326,7 @@ impl Table {
     pub fn remarks(&self) -> Vec<String> {
         let mut remarks = Vec::new();
         if self.rows.iter().flat_map(|row| &row.cells).any(Cell::is_only_expected) {
-            remarks.push(EXPECTED.to_owned());
+            remarks.push(UNPROVEN.to_owned());
         }
         remarks.extend(self.drill.clone());
 
@@ -360,10 +358,10 @@ impl Table {
 }
 
 impl Cell {
-    /// Whether it promises a recovery that no real start has proven.
+    /// Whether it promises a recovery that no client has proven.
     pub fn is_only_expected(&self) -> bool {
         self.outcome == Verdict::Recovered
-            && self.evidence.is_some_and(|basis| basis != Basis::Started)
+            && self.evidence.is_some_and(|basis| basis != Basis::Served)
     }
 
     /// The worst outcome in a line among a group of services.
@@ -397,7 +395,8 @@ impl Cell {
         let evidence = group.iter().filter_map(|nth| line.evidence[*nth]).min();
         match (cause, evidence) {
             (Some(position), _) => text += &format!(" ({})", position + 1),
-            (None, Some(Evidence::Started { .. })) => text += ", proven",
+            (None, Some(Evidence::Served { .. })) => text += ", proven",
+            (None, Some(Evidence::Ran { .. })) => text += ", has run",
             (None, Some(Evidence::Checked | Evidence::Nothing)) => text += ", expected",
             (None, None) => {}
         }
@@ -410,10 +409,7 @@ impl Cell {
             is_minimum: delay.is_some_and(|delay| delay.is_minimum),
             is_maximum: delay.is_some_and(|delay| delay.is_maximum),
             evidence: evidence.map(Basis::of),
-            started_ms: match evidence {
-                Some(Evidence::Started { at_ms }) if at_ms > 0 => Some(at_ms),
-                _ => None,
-            },
+            started_ms: evidence.and_then(Evidence::at_ms),
             cause,
         }
     }
@@ -465,15 +461,15 @@ fn single_failures(
     forecast: &Forecast<'_>,
     nodes: &[&str],
     sites: &[sites::Site],
-) -> Vec<(Failure, Option<String>)> {
+) -> Vec<(Loss, Option<String>)> {
     let mut failures = Vec::new();
     for kind in [Kind::SwitchedOff, Kind::CutOff, Kind::LostPower] {
         if kind != Kind::CutOff || nodes.len() > 1 {
-            failures.extend(nodes.iter().map(|node| (Failure::new(kind, [node]), None)));
+            failures.extend(nodes.iter().map(|node| (Loss::new(kind, [node]), None)));
         }
     }
     if forecast.has_witness() {
-        failures.push((Failure { kind: Kind::WitnessLost, nodes: [].into() }, None));
+        failures.push((Loss { kind: Kind::WitnessLost, nodes: [].into() }, None));
     }
     for kind in [Kind::CutOff, Kind::LostPower] {
         failures.extend(sites.iter().map(|site| (site.failure(kind), Some(site.name.clone()))));
@@ -483,7 +479,7 @@ fn single_failures(
     // that its row names both.
     let members = forecast.members();
     if forecast.has_witness() && members.len() == 2 {
-        failures.extend(members.iter().map(|node| (Failure::new(Kind::Split, [node]), None)));
+        failures.extend(members.iter().map(|node| (Loss::new(Kind::Split, [node]), None)));
     } else if forecast.has_witness() && sites.len() == 2 {
         for site in sites {
             failures.push((site.failure(Kind::Split), Some(site.name.clone())));
@@ -496,12 +492,12 @@ fn single_failures(
 /// The running services by their indices in the survey, and the lines with the outcomes for them.
 fn lines(
     forecast: &Forecast<'_>,
-    failures: Vec<(Failure, Option<String>)>,
+    failures: Vec<(Loss, Option<String>)>,
 ) -> (Vec<usize>, Vec<Line>) {
     let mut services = Vec::new();
     let mut lines: Vec<Line> = Vec::new();
     for (failure, site) in failures {
-        let fates = forecast.after(&failure).fates;
+        let fates = forecast.after(&[Event::Loss(failure.clone())]).fates;
         services = fates.iter().map(|fate| fate.at).collect();
         let mut evidence =
             Vec::from_iter(fates.iter().map(|fate| fate.outcome.delay().and(fate.evidence)));
@@ -576,10 +572,9 @@ fn last_drill(cluster: &ClusterState) -> Option<String> {
     };
 
     let changes = report.changes_since(&cluster.cib);
-    let proved = Vec::from_iter(report.subjects.iter().map(|subject| subject.name.clone()));
     Some(match report.verdict {
         report::Verdict::Passed if changes.is_empty() => {
-            format!("Proven by a drill {when}: {}.", joined(&proved, "and"))
+            format!("The last drill passed {when}.")
         }
         report::Verdict::Passed => {
             format!(
@@ -607,19 +602,23 @@ fn failing_nodes<'a>(forecast: &'a Forecast<'_>) -> Vec<&'a str> {
 
 /// The positions of the services that fare alike in every line, the worst group first.
 fn alike_services(lines: &[Line]) -> Vec<Vec<usize>> {
-    let mut groups: BTreeMap<(Vec<Likeness<'_>>, bool), Vec<usize>> = BTreeMap::new();
+    let mut groups: BTreeMap<(Vec<Likeness<'_>>, Evidence), Vec<usize>> = BTreeMap::new();
     for nth in 0..lines.first().map_or(0, |line| line.outcomes.len()) {
         let column = lines.iter().map(|line| likeness(&line.outcomes[nth])).collect();
-        let is_proven =
-            lines.iter().all(|line| line.evidence[nth].is_none() || line.is_proven(nth));
-        groups.entry((column, is_proven)).or_default().push(nth);
+        // Services share a column whatever the times of their evidence, and one that is never recovered needs none.
+        let level = match lines.iter().filter_map(|line| line.evidence[nth]).min() {
+            Some(Evidence::Served { .. }) | None => Evidence::Served { at_ms: 0 },
+            Some(Evidence::Ran { .. }) => Evidence::Ran { at_ms: 0 },
+            Some(Evidence::Checked | Evidence::Nothing) => Evidence::Checked,
+        };
+        groups.entry((column, level)).or_default().push(nth);
     }
 
     let mut groups = Vec::from_iter(groups);
-    groups.sort_by_cached_key(|((column, is_proven), services)| {
+    groups.sort_by_cached_key(|((column, level), services)| {
         let mut verdicts: Vec<Verdict> = column.iter().map(|(verdict, ..)| *verdict).collect();
         verdicts.sort_by(|one, other| other.cmp(one));
-        (std::cmp::Reverse(verdicts), *is_proven, services[0])
+        (std::cmp::Reverse(verdicts), *level, services[0])
     });
     groups.into_iter().map(|(_, services)| services).collect()
 }

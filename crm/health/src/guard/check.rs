@@ -1,6 +1,6 @@
 //! The check before a disruption.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -8,9 +8,7 @@ use cib_model::{Model, Role, base_name};
 use cib_store::{Operation, Version};
 use cib_xml::Doc;
 use crm_api::ChangeVerdict;
-use crm_procedures::guard::{
-    Disruption, Expectation, Guard, Interruption, Objection, Rule, Scenario,
-};
+use crm_procedures::guard::{Disruption, Expectation, Guard, Interruption, Objection, Rule};
 use crm_procedures::kinds::NEVER;
 use crm_procedures::pause::Pause;
 use crm_procedures::{Facts, Workloads, edit};
@@ -19,8 +17,9 @@ use crm_scheduler::{Change, PlanFlags, disruption, schedule_model};
 use crm_service::{Mode, Service};
 use membership_base::mutant::{Mutant, mutant};
 
-use super::{expectation, migrations};
+use super::migrations;
 use crate::failover::Candidate;
+use crate::forecast::{self, Event, Forecast, Need, Outcome};
 use crate::readiness::stranded;
 use crate::services;
 use crate::state::ClusterState;
@@ -130,8 +129,8 @@ impl Guard for Checker {
         }
     }
 
-    fn expectation(&self, scenario: &Scenario) -> Result<Expectation, String> {
-        expectation::of(self, scenario)
+    fn expectation(&self, event: Event) -> Result<Expectation, String> {
+        forecast::expectation(self, &event)
     }
 
     fn has_protections(&self) -> bool {
@@ -366,7 +365,7 @@ impl Checker {
 
         let drained = self.model_after(&edit::standby(&self.facts.cib, node, true));
         let mut objections = self.check_model(&drained, Sequel::None).objections;
-        let outage = self.stranded_on(node).or_else(|| self.outage(&drained, node));
+        let outage = self.stranded_on(node).or_else(|| self.outage(node));
         objections.extend(outage.map(|reason| Objection::new(Rule::Outage, reason)));
         objections.extend(self.rebooting_node());
         objections
@@ -401,43 +400,36 @@ impl Checker {
         Some(service.warning().trim_end_matches('.').to_owned())
     }
 
-    /// Describes a service that the plan for a drained node leaves there, stops, or does not promote again.
-    fn outage(&self, drained: &Arc<Model>, node: &str) -> Option<String> {
-        let plan = self.plan(drained);
-        let changes: BTreeMap<&str, &Change> =
-            plan.iter().filter_map(|change| Some((change.resource.as_deref()?, change))).collect();
+    /// Describes a service that a drain leaves on its node, stops, or does not promote again.
+    fn outage(&self, node: &str) -> Option<String> {
+        let drain = Event::Drain { node: node.to_owned() };
+        let outlook = Forecast::for_planned_work(self).after(&[drain]);
+        let blocked = outlook.changes.iter().filter(|change| change.blocked);
+        let blocked = BTreeSet::from_iter(blocked.filter_map(|change| change.resource.as_deref()));
 
-        // Whether each service runs, and whether it is promoted.
-        let mut before = BTreeSet::new();
-        let mut after = BTreeSet::new();
         for (name, ix) in services::all(&self.view) {
             let rsc = &self.view.resources[ix];
-            let change = changes.get(&*rsc.id);
             let is_here = rsc.nodes.iter().any(|ix| *self.view.nodes[*ix].name == *node);
             if is_here && !rsc.managed {
                 return Some(format!("{name} (not managed) cannot leave {node}"));
             }
-            if is_here && (rsc.blocked || change.is_some_and(|change| change.blocked)) {
+            if is_here && (rsc.blocked || blocked.contains(&*rsc.id)) {
                 return Some(format!("{name} (blocked) cannot leave {node}"));
-            }
-
-            let old_role =
-                if self.host(rsc).is_some() && !rsc.disabled { rsc.role } else { Role::Stopped };
-            let new_role = match change.filter(|change| !change.blocked) {
-                Some(change) if change.what == "Stop" => Role::Stopped,
-                Some(change) => change.roles.1,
-                None => old_role,
-            };
-            for (role, states) in [(old_role, &mut before), (new_role, &mut after)] {
-                if role != Role::Stopped {
-                    states.extend([(name, false), (name, role == Role::Promoted)]);
-                }
             }
         }
 
-        Some(match before.difference(&after).next()? {
-            (name, false) => format!("without {node}, {name} is not running"),
-            (name, true) => format!("without {node}, {name} has no promoted instance"),
+        let working = services::services_where(&self.view, |rsc| self.host(rsc).is_some());
+        let lost = outlook.fates.iter().find(|fate| {
+            let has_no_node = matches!(&fate.outcome, Outcome::StaysDown(cause)
+                if matches!(cause.need, Need::Node | Need::Score));
+            has_no_node && working.contains(fate.service)
+        })?;
+
+        let name = lost.service;
+        Some(if services::promoted(&self.view).contains(name) {
+            format!("without {node}, {name} has no promoted instance")
+        } else {
+            format!("without {node}, {name} is not running")
         })
     }
 }

@@ -7,11 +7,12 @@ use crm_procedures::observation::{FailCount, FailedOperation, Instance, Observat
 use crm_procedures::redundancy::{Measure, Redundancy};
 use crm_procedures::replicated::Replicated;
 use crm_procedures::{Facts, Workloads};
+use crm_readiness::Finding;
 use crm_scheduler::overview::{NodeSort, NodeView, Overview, RscView};
 use crm_scheduler::{PlanFlags, schedule_model};
 
 use super::check::Checker;
-use crate::failover::promotion;
+use crate::failover::{promotion, records};
 use crate::services;
 use crate::state::ClusterState;
 
@@ -70,7 +71,14 @@ fn instances(cluster: &ClusterState) -> Vec<Instance> {
         let is_disabled = meta
             .any(|(name, value)| &**name == "target-role" && value.eq_ignore_ascii_case("stopped"));
 
-        for node in rsc.nodes.iter().map(|ix| &view.nodes[*ix]) {
+        for at in &rsc.nodes {
+            let node = &view.nodes[*at];
+            let results = cluster.checks.iter();
+            let own = results.flat_map(|results| records(view, results, &rsc.def.id, *at));
+            let is_confirmed = own.max_by_key(|record| record.at_ms).is_some_and(|record| {
+                !record.is_on_probation && record.finding != Finding::Started
+            });
+
             let host = match node.host {
                 Some(host) if is_bundled => &view.nodes[host],
                 _ => node,
@@ -82,6 +90,8 @@ fn instances(cluster: &ClusterState) -> Vec<Instance> {
                 is_promoted: rsc.role == Role::Promoted,
                 is_managed: rsc.managed,
                 is_disabled,
+                monitor_interval: services::monitor_interval(rsc),
+                is_confirmed,
             });
         }
     }

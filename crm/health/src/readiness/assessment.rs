@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use crm_readiness::Verdict;
 
 use crate::failover::{Candidate, Evidence, Survey, recorded};
-use crate::forecast::{Effort, Failure, Forecast, Kind, Need, Outcome};
+use crate::forecast::{Effort, Event, Forecast, Kind, Need, Outcome};
 use crate::state::ClusterState;
 
 /// Maximum number of distinct reasons in a warning.
@@ -108,7 +108,7 @@ fn assess_where(
     let mut all = BTreeMap::new();
     for (host, own) in hosts {
         let host = &*survey.view.nodes[host].name;
-        let mut fates = forecast.after(&Failure::new(Kind::SwitchedOff, [host])).fates;
+        let mut fates = forecast.after(&[Event::loss(Kind::SwitchedOff, [host])]).fates;
         fates.retain(|fate| own.binary_search(&fate.at).is_ok());
 
         for fate in fates {

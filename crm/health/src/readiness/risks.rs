@@ -7,6 +7,7 @@ use common_text::command;
 use crm_service::{Code, Problem, Remedy};
 
 use super::{Report, Resource, State};
+use crate::failover::describe;
 use crate::forecast::{Forecast, Need, remedy_for_quorum};
 use crate::names::list;
 
@@ -14,7 +15,7 @@ use crate::names::list;
 pub fn problems(forecast: &Forecast<'_>, known: &[Problem]) -> Vec<Problem> {
     let mut found = Vec::from_iter(quorum(forecast));
 
-    found.extend(failed_starts(forecast));
+    found.extend(uncleared_failures(forecast));
 
     let explains = |problem: &&Problem| {
         matches!(
@@ -61,17 +62,17 @@ pub fn problems(forecast: &Forecast<'_>, known: &[Problem]) -> Vec<Problem> {
     found
 }
 
-/// The starts that have failed and were cleaned up since. Only the operator knows whether their causes are gone.
-fn failed_starts(forecast: &Forecast<'_>) -> Vec<Problem> {
+/// The failures that the CIB no longer shows, or never has. Only the operator knows whether their causes are gone.
+fn uncleared_failures(forecast: &Forecast<'_>) -> Vec<Problem> {
     let survey = &forecast.survey;
     let mut found = Vec::new();
     for at in survey.watched() {
         for node in survey.nodes() {
-            let Some(reason) = survey.uncleared_failure(at, node) else { continue };
+            let Some(failure) = survey.uncleared_failure(at, node) else { continue };
             let service = survey.services[at].name;
             let host = &*survey.view.nodes[node].name;
 
-            let cause = format!("The last start of {service} on {host} failed: {reason}");
+            let cause = describe(failure, service, &format!("on {host}"));
             let command = survey.repaired_command(at, node).into();
             let remedy = Remedy::after_repair("Repair the cause, and run", command);
             found.push(Problem::new(Code::HostNotReady, cause, remedy).of(service).on(host));

@@ -208,6 +208,7 @@ impl Node {
             | Request::Objections
             | Request::Inquire(_)
             | Request::Starts
+            | Request::Evidence
             | Request::Drill(_)
             | Request::DetailedProspects
             | Request::Retired => return None,

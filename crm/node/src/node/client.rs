@@ -135,6 +135,11 @@ impl Node {
                 self.send(Message::ExpireWatchdog { target });
                 self.reply_when_delivered(id, Response::Done);
             }
+            Request::Drill(crm_api::drill::Order::Found(_))
+                if !self.view.supports(membership_base::Feature::EVIDENCE) =>
+            {
+                self.reply(id, Response::Done);
+            }
             Request::Drill(order) => {
                 self.send(Message::Drill(order));
                 self.reply_when_delivered(id, Response::Done);
@@ -208,7 +213,12 @@ impl Node {
                 self.reply(id, Response::FailoverChecks(self.readiness_results()))
             }
             Request::RepeatFailoverChecks => self.recheck_readiness(id),
-            Request::Starts => self.reply(id, Response::Starts(self.recorded_starts())),
+            Request::Evidence => self.reply(id, Response::Evidence(self.evidence())),
+            Request::Starts => {
+                let all = self.evidence().into_iter();
+                let starts = all.map(|(member, records)| (member, (&records).into()));
+                self.reply(id, Response::Starts(starts.collect()));
+            }
             Request::ForgetFailedStarts { node, resource } => {
                 self.forget_failed_starts(id, node, resource);
             }
@@ -561,6 +571,7 @@ fn is_subject_to_backpressure(request: &Request) -> bool {
             | Request::Readiness
             | Request::FailoverChecks
             | Request::Starts
+            | Request::Evidence
             | Request::DetailedProspects
             | Request::Info
             | Request::Absences

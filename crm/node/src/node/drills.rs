@@ -4,7 +4,7 @@ use crm_api::drill::{CUT_MAX_S, Fault, Order};
 use crm_controller::Level;
 use crm_history::incident::{DRILL_STEP, DRILL_STEP_END, Kind, Operation};
 use crm_procedures::demands;
-use crm_procedures::kinds::drill::{self, DrillResult};
+use crm_procedures::kinds::fence_drill::{self, DrillResult};
 use membership_base::Instant;
 
 use super::Node;
@@ -28,6 +28,7 @@ impl Node {
             Order::StepEnds => self.record_incident_event(now, mark(DRILL_STEP_END, String::new())),
             Order::Cause { node, fault } if node == self.name() => self.cause_fault(fault),
             Order::Cause { .. } => {}
+            Order::Found(findings) => self.record_drill_findings(now, &findings),
             Order::Outlived { node, device } => self.record_outlived_drill(now, &node, device),
         }
     }
@@ -68,7 +69,7 @@ impl Node {
             now,
             node,
             &[
-                (drill::ATTRIBUTE, result),
+                (fence_drill::ATTRIBUTE, result),
                 (crm_fencer::REFUSED_ATTRIBUTE, device.clone()),
                 (crm_fencer::MISWIRED_ATTRIBUTE, device),
             ],

@@ -198,7 +198,7 @@ impl Node {
             self.reconfigure(now, &change.patch);
         }
         if change.config_changed {
-            self.forget_starts_of_deleted(now);
+            self.update_evidence(now);
             self.withdraw_timeouts_of_deleted();
         }
 
@@ -470,7 +470,11 @@ impl Node {
                 }
             }
             // `AllStopped` occurs only during an emergency stop, which handles it itself.
-            E::AllStopped { .. } | E::Unchanged(_) => {}
+            E::AllStopped { .. } => {}
+            E::Unchanged(report) => {
+                let node = self.name().to_owned();
+                self.record_evidence(now, &node, &report);
+            }
             E::Tolerated(report) => {
                 let node = self.name().to_owned();
                 self.note_tolerated(now, &node, &report);
@@ -520,7 +524,7 @@ impl Node {
     /// Passes the result of a local resource operation to the controller, after the features that watch results.
     fn operation_finished(&mut self, now: Instant, mut report: Report) {
         let node = self.name().to_owned();
-        self.record_start(now, &node, &report);
+        self.record_evidence(now, &node, &report);
         self.renew_report(now, &report.operation);
         self.note_result_for_retries(now, &node, &mut report);
         self.end_tolerated(&node, &report);

@@ -9,7 +9,7 @@ use crm_history::incident::{
     Active, Failure, Finding, HOST, Input, Kind, Operation, View, active_on, monitored,
 };
 use crm_history::{Absence, Fact, Note, Outcome, TransitionId, finding};
-use crm_procedures::kinds::drill;
+use crm_procedures::kinds::fence_drill;
 use crm_procedures::replicated::Replicated;
 use crm_procedures::workload::Replication;
 use crm_service::Writes;
@@ -86,7 +86,7 @@ impl Node {
             }
             Message::ExpireWatchdog { target } => Kind::FenceBegun {
                 node: target.clone(),
-                client: Some(drill::client()),
+                client: Some(fence_drill::client()),
                 active: active_on(self.cib().root(), target),
             },
             Message::History(Note::Begun { id, .. }) => {

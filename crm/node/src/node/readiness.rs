@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use cib_model::container::bundle_of;
 use crm_api::{Response, exit};
 use crm_executor::Report;
-use crm_readiness::{Checker, Effect as E, Input, Results, Starts};
+use crm_procedures::kinds::drill::report;
+use crm_readiness::{Checker, DrillFinding, Effect as E, Input, Records, Results};
 use membership_base::Instant;
 
 use super::Node;
@@ -19,30 +20,38 @@ impl Node {
         self
     }
 
-    /// Enables the checks, with the records of the last [`Effect::KeepStarts`] on this host.
+    /// Enables the checks, with the records of the last [`Effect::KeepEvidence`] on this host.
     #[must_use]
-    pub fn with_recorded_starts(mut self, starts: Starts) -> Node {
-        self.readiness = Some(Checker::new(starts));
+    pub fn with_evidence(mut self, records: Records) -> Node {
+        self.readiness = Some(Checker::new(records));
         self
     }
 
-    /// The records of starts, by the member that keeps them.
-    pub(super) fn recorded_starts(&self) -> BTreeMap<String, Starts> {
+    /// The records of evidence, by the member that keeps them.
+    pub(super) fn evidence(&self) -> BTreeMap<String, Records> {
         let all = self.readiness.iter().flat_map(Checker::results);
-        let named = all.filter_map(|(node, own)| Some((self.name_of(*node)?, own.starts.clone()?)));
+        let named =
+            all.filter_map(|(node, own)| Some((self.name_of(*node)?, own.records.clone()?)));
         named.collect()
     }
 
     /// Call with the result of each operation on this node, or on a remote node that it is connected to.
-    pub(super) fn record_start(&mut self, now: Instant, node: &str, report: &Report) {
+    pub(super) fn record_evidence(&mut self, now: Instant, node: &str, report: &Report) {
         let wall_ms = self.wall_ms(now);
         if let Some(checker) = &mut self.readiness {
-            checker.operation_ended(now, wall_ms, node, &report.operation, &report.outcome);
+            checker.operation_ended(now, wall_ms, node, report);
+        }
+    }
+
+    pub(super) fn record_drill_findings(&mut self, now: Instant, findings: &[DrillFinding]) {
+        let wall_ms = self.wall_ms(now);
+        if let Some(checker) = &mut self.readiness {
+            checker.drilled(now, wall_ms, findings);
         }
     }
 
     /// Call when the configuration has changed.
-    pub(super) fn forget_starts_of_deleted(&mut self, now: Instant) {
+    pub(super) fn update_evidence(&mut self, now: Instant) {
         let Some(checker) = &mut self.readiness else { return };
         let root = self.store.doc().root();
         if cib_model::section(root, "resources").is_none() {
@@ -58,6 +67,11 @@ impl Node {
         checker.keep_configured(now, |id| {
             ids.contains(id) || bundle_of(id).is_some_and(|bundle| ids.contains(bundle))
         });
+
+        for (resource, node) in report::Report::read(self.store.doc()).unwrap_or_default().unserved
+        {
+            checker.adopt_unserved(now, &node, &resource);
+        }
     }
 
     /// Has all members forget failed starts. One that is offline keeps its records.
@@ -114,8 +128,8 @@ impl Node {
                     self.send(Message::Readiness(message));
                     continue;
                 }
-                E::Keep(starts) => {
-                    self.effects.push_back(Effect::KeepStarts(starts));
+                E::Keep(records) => {
+                    self.effects.push_back(Effect::KeepEvidence(records));
                     continue;
                 }
                 E::List => ReadinessJob::List {

@@ -184,20 +184,21 @@ impl Node {
             }
             E::Kill { run } => self.effects.push_back(Effect::KillRemotely { node, run }),
             E::Report(mut report) => {
-                self.record_start(now, &node, &report);
+                self.record_evidence(now, &node, &report);
                 self.note_result_for_retries(now, &node, &mut report);
                 self.end_tolerated(&node, &report);
                 self.alert_result(now, node.clone(), &report);
                 self.controller.handle(now, crm_controller::Input::RemoteReport { node, report });
             }
             E::Tolerated(report) => self.note_tolerated(now, &node, &report),
+            E::Unchanged(report) => self.record_evidence(now, &node, &report),
             E::Retired(report) => self.alert_result(now, node, &report),
             E::Cancelled { operation, tag } => {
                 let cancelled = crm_controller::Input::RemoteCancelled { node, operation, tag };
                 self.controller.handle(now, cancelled);
             }
             // During an emergency stop, remote nodes are left to the other members.
-            E::AllStopped { .. } | E::Keep { .. } | E::Unchanged(_) => {}
+            E::AllStopped { .. } | E::Keep { .. } => {}
         }
     }
 

@@ -9,7 +9,7 @@ use cib_xml::Doc;
 use crm_api::watchdog::Device;
 use crm_controller::Level;
 use crm_procedures::edit;
-use crm_procedures::kinds::drill::{DrillResult, FAILED_WATCHDOG, WATCHDOG_ATTRIBUTE};
+use crm_procedures::kinds::fence_drill::{DrillResult, FAILED_WATCHDOG, WATCHDOG_ATTRIBUTE};
 use membership_base::{Instant, timers};
 
 use super::Node;

@@ -190,6 +190,7 @@ fn all_requests() -> Vec<(Request, &'static str)> {
         (Request::FailoverChecks, "+++-"),
         (Request::RepeatFailoverChecks, "+++-"),
         (Request::Starts, "+++-"),
+        (Request::Evidence, "+++-"),
         (Request::ForgetFailedStarts { node: None, resource: None }, "+++?"),
         (inquire(Question::Host(Default::default())), "+++?"),
         (inquire(Question::Calls(Vec::new())), "+++?"),
@@ -348,9 +349,9 @@ fn the_right_to_set_attributes_does_not_cover_the_score_of_a_volume() {
 }
 
 fn begin_drill() -> Request {
-    use crm_procedures::kinds::{Drill, Work};
+    use crm_procedures::kinds::{FenceDrill, Work};
     let intent = crm_procedures::Intent {
-        work: Work::new(Drill::new("n2", 60)),
+        work: Work::new(FenceDrill::new("n2", 60)),
         is_forced: false,
         max_wait_s: 0,
     };

@@ -1,346 +1,379 @@
-//! A fence drill: drains a node, fences it or lets its watchdog expire, and waits until it is back.
+//! A failover drill: for each step it takes the forecast, causes the event, measures what clients see, and waits until
+//! the cluster is redundant again.
+//!
+//! ```text
+//!  New ─► TryingClients ─► Choosing ─► StartingClients ─► Noticing ─► Recovering ─► Measuring ─► Settling
+//!                           │   ▲                                                                   │
+//!             no step left  │   └───────────────────────────────────────────────────────────────────┘
+//!                           ▼
+//!       any surprise ─► Returning ─► Collecting ─► Confirming ─► Ended
+//! ```
+//!
+//! `steps` has the first row, and `ending` the second.
+//!
+//! Invariants:
+//! - no event is caused for which the forecast says that a service stays down or loses data, or does not know;
+//! - a node fails only after a fence has really restarted it, and each of its services has run on its successor;
+//! - every way to the end removes the constraints and the standby, and clears the failures that the drill has caused. The
+//!   exception is a service that no longer works on its own node: see `refuge`;
+//! - the ending never fails or exceeds a time limit, because the engine would then drop the record with work left to do.
 
-mod miswiring;
-mod result;
-mod watchdog;
+mod clients;
+mod ending;
+mod evidence;
+pub mod foresight;
+mod pins;
+mod plan;
+mod refuge;
+pub mod report;
+mod steps;
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
 
-use cib_store::Operation;
+use cib_store::{Operation, Target};
 use cib_xml::Doc;
 use crm_api::Request;
-use crm_fencer::{DRILL_TAG, MISWIRED_ATTRIBUTE, REFUSED_ATTRIBUTE, Ready, State};
 use serde::{Deserialize, Serialize};
 
-pub use self::result::DrillResult;
-use super::{Stored, write};
+use self::clients::Round;
+pub use self::plan::{
+    Event, Method, Obstacle, PROBES_MAX, Placed, Plan, Probe, STEPS_MAX, Unit, Writer,
+};
+use self::report::{Report, StepResult};
+use super::{FenceDrill, Stored, write};
 use crate::claims::Claims;
-use crate::edit::{self, NOTHING};
-use crate::guard::Disruption;
-use crate::observation::Observation;
+use crate::edit;
+use crate::guard::Expectation;
+use crate::observation::{FailCount, FailedOperation, Observation};
+use crate::pause::Pause;
 use crate::redundancy::Redundancy;
 use crate::step::{Action, Age, Cause, Failure, Kind, Step};
+use crate::task::Task;
 
-/// The permanent node attribute with the last result: date and time in UTC, `passed` or `failed`, and details.
-pub const ATTRIBUTE: &str = "fence-drill";
-/// The same for the node's watchdog.
-pub const WATCHDOG_ATTRIBUTE: &str = "watchdog-drill";
-/// The permanent node attribute that names a watchdog which has not fired in time.
-pub const FAILED_WATCHDOG: &str = "watchdog-failed";
-/// The figures: the time until the fence was confirmed, and from then until the node rejoined.
-pub const FENCED_MS: &str = "fenced_ms";
-pub const BACK_MS: &str = "back_ms";
+/// The name and the tag of this kind.
+pub const KIND: &str = "failover-drill";
+/// The longest time limit of a plan. A DC takes a record that has not advanced for an hour to be abandoned.
+pub const TIMEOUT_MAX_S: u64 = 1800;
+/// Maximum number of entries in the timeline of a step.
+const TIMELINE_MAX: usize = 16;
 
-/// The requester of a drill's fence, as the histories name it.
-pub fn client() -> String {
-    format!("systole.{DRILL_TAG}")
+/// A workload's own way to change the primary of a replicated service.
+pub trait Switch: Stored {
+    fn to(service: &str, node: &str) -> Self;
 }
 
-/// Restarts a node in the name of a drill.
-pub(super) fn fence_request(node: &str) -> Request {
-    Request::Fence {
-        target: node.to_owned(),
-        action: "reboot".to_owned(),
-        timeout_ms: 60_000,
-        delay_ms: Some(0),
-        tag: Some(DRILL_TAG.to_owned()),
-    }
-}
-
-/// The time limit for all devices and levels together.
-const FENCE_S: u64 = 900;
-/// How long the result waits for the resources to return, so that the next drill finds them running.
-const SETTLE_S: u64 = 60;
-/// How long the members may need to notice the loss of a fenced node. On Corosync, that takes the token timeout.
-const LOSS_NOTICED_S: u64 = 30;
-const UNSETTLED: &str = "the resources did not return";
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Drill {
-    node: String,
-    /// The time limit for the drain, and for the return.
-    timeout_s: u64,
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Drill<S> {
+    plan: Plan,
     phase: Phase,
-    /// The node was in standby before, and stays so.
-    was_standby: bool,
-    baseline: Redundancy,
-    /// The ring, and the fences of earlier drills, when the fence was requested.
-    ring: u64,
-    earlier_fences: Vec<crm_fencer::OperationId>,
-    /// The beginning of the phase, by the wall clock.
-    since_ms: u64,
-    fenced_ms: u64,
-    back_ms: u64,
-    /// The node's last result when the fence was requested. The node records a failure itself if it outlives the fence.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    earlier_result: Option<String>,
-    /// The other members when the fence was requested.
+    /// The position in the plan of the next event.
+    next: usize,
+    /// The step in progress, whose result is the last one of the report.
+    course: Option<Course>,
+    /// Another kind that is doing a part of the work.
+    part: Option<Part<S>>,
+    round: Option<Round>,
+    /// The positions of the probes whose clients were served before the first step.
+    usable: BTreeSet<usize>,
+    report: Report,
+    before: Before,
+    /// The names of the units that a step has interrupted.
+    touched: BTreeSet<String>,
+    /// Each unit with a node on which it has failed, or has not served its clients, during this drill.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    broken: BTreeSet<(String, String)>,
+    /// What the steps have shown, for the nodes' records.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    bystanders: Vec<String>,
-    /// The one of them that went down instead of the node.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    victim: Option<String>,
-    /// Set if the watchdog is tested, instead of the fence devices.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    watchdog: Option<watchdog::Expiry>,
+    findings: Vec<crm_readiness::DrillFinding>,
+    /// How often each resource has been cleaned up on each node since the step began.
+    cleanups: BTreeMap<String, u8>,
+    /// The DC's wall clock at the latest action. The report has the time that the drill has taken until then.
+    acted_ms: u64,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The cluster as the drill has found it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Before {
+    online: BTreeSet<String>,
+    in_standby: BTreeSet<String>,
+    redundancy: Redundancy,
+    failures: BTreeSet<String>,
+    fail_counts: Vec<FailCount>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Phase {
-    #[default]
     New,
-    Draining,
-    Fencing,
-    Rejoining,
-    Released {
-        was_fenced: bool,
-    },
+    TryingClients,
+    Choosing,
+    StartingClients,
+    /// The fault is on its way, or a person is.
+    Noticing,
+    Recovering,
+    Measuring,
+    Settling,
+    Returning(ending::Way),
+    /// Waits for the clients of a step that has not passed.
+    Collecting,
+    /// All clients try once more, and remove what they have written.
+    Confirming,
+    Ended,
 }
 
-fn seconds(ms: u64) -> f64 {
-    Duration::from_millis(ms).as_secs_f64()
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Course {
+    event: Event,
+    expectation: Expectation,
+    /// The ring, and the time since the drill began, when the event was caused or noticed.
+    ring: u64,
+    caused_at_ms: u64,
+    earlier_fences: Vec<crm_fencer::OperationId>,
 }
 
-fn is_settling(seen: &Observation<'_>, age: Age) -> bool {
-    !seen.busy.is_empty() && age.elapsed.as_secs() < SETTLE_S
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Part<S> {
+    Switch(S),
+    Fence(Box<FenceDrill>),
 }
 
-impl Drill {
-    pub fn new(node: &str, timeout_s: u64) -> Drill {
-        Drill { node: node.to_owned(), timeout_s, ..Drill::default() }
-    }
-
-    fn fence_request(&self) -> Request {
-        if self.watchdog.is_some() {
-            return Request::ExpireWatchdog { target: self.node.clone() };
+impl<S: Switch> Part<S> {
+    fn kind(&mut self) -> &mut dyn Kind {
+        match self {
+            Part::Switch(switch) => switch,
+            Part::Fence(drill) => &mut **drill,
         }
-        fence_request(&self.node)
     }
+}
 
-    /// The fences of this node that belong to no earlier drill.
-    fn fences<'a>(
-        &self,
-        seen: &'a Observation<'_>,
-    ) -> impl Iterator<Item = &'a crm_fencer::Record> {
-        let own = seen.facts.fences.iter().filter(|fence| fence.target == self.node);
-        own.filter(|fence| {
-            fence.client.ends_with(DRILL_TAG) && !self.earlier_fences.contains(&fence.id)
-        })
-    }
-
-    fn ensure_fenceable(&self, seen: &Observation<'_>) -> Result<(), Failure> {
-        // Only a drill can clear a watchdog that has failed, or a device that has refused or is miswired.
-        let is_set = |name| edit::node_attribute(&seen.facts.cib, &self.node, name).is_some();
-        if self.watchdog.is_some() || is_set(REFUSED_ATTRIBUTE) || is_set(MISWIRED_ATTRIBUTE) {
-            return Ok(());
+impl<S: Switch> Drill<S> {
+    pub fn new(plan: Plan) -> Drill<S> {
+        Drill {
+            plan,
+            phase: Phase::New,
+            next: 0,
+            course: None,
+            part: None,
+            round: None,
+            usable: BTreeSet::new(),
+            report: Report::default(),
+            before: Before::default(),
+            touched: BTreeSet::new(),
+            broken: BTreeSet::new(),
+            findings: Vec::new(),
+            cleanups: BTreeMap::new(),
+            acted_ms: 0,
         }
+    }
 
-        let mut all = seen.facts.fence_readiness.iter();
-        match all.find(|readiness| readiness.node == self.node && readiness.state == Ready::No) {
-            Some(readiness) => {
-                Err(Cause::Failed.because(format!("the drill would fail: {readiness}")))
+    /// Advances the drill's clock. Call before any action.
+    ///
+    /// The age misses the time in which there was no DC, so the wall clock is preferred while it is plausible.
+    fn tick(&mut self, seen: &Observation<'_>, age: Age) {
+        let aged_ms = u64::try_from(age.elapsed.as_millis()).unwrap_or(u64::MAX);
+        let by_wall_ms = seen.facts.now_ms.saturating_sub(self.acted_ms);
+        let do_clocks_agree = cib_model::clock_offset::spread_s(seen.facts.cib.root()) == 0;
+        let is_plausible = by_wall_ms <= aged_ms.saturating_add(self.plan.timeout_s * 1000);
+
+        let elapsed_ms =
+            if do_clocks_agree && is_plausible { by_wall_ms.max(aged_ms) } else { aged_ms };
+        self.report.took_ms = self.report.took_ms.saturating_add(elapsed_ms);
+        self.acted_ms = seen.facts.now_ms;
+    }
+
+    /// Adds the note of an action to the timeline of the step.
+    fn log(&mut self, step: &Step) {
+        let at_ms = self.report.took_ms;
+        if let Step::Act(action) = step
+            && let Some(result) = self.result()
+            && result.timeline.len() < TIMELINE_MAX
+        {
+            result.timeline.push((at_ms, action.note.clone()));
+        }
+    }
+
+    /// The result of the step in progress.
+    fn result(&mut self) -> Option<&mut StepResult> {
+        self.course.as_ref().and(self.report.steps.last_mut())
+    }
+
+    /// The id for the next round of clients. Each has an action of its own, and so another time.
+    fn round_id(&self) -> String {
+        format!("{}-{}", self.report.began_s, self.report.took_ms)
+    }
+
+    /// A round in which each of these clients tries once, from another node than that of its service if possible.
+    fn single_round(&self, seen: &Observation<'_>, slots: impl Iterator<Item = usize>) -> Round {
+        let mut clients = BTreeMap::new();
+        for slot in slots {
+            let probe = &self.plan.probes[slot];
+            let unit = probe.service.as_deref().and_then(|name| self.plan.unit(name));
+            let avoided = [unit.and_then(|unit| unit.node(seen)), None];
+            if let Some(node) = clients::node_for(seen, &probe.method, &BTreeSet::new(), avoided) {
+                clients.insert(slot, node);
             }
-            None => Ok(()),
         }
+        Round::once(self.round_id(), clients)
     }
 
-    fn drain(&mut self, seen: &Observation<'_>) -> Result<Step, Failure> {
-        self.ensure_fenceable(seen)?;
-        self.was_standby = seen.in_standby.contains(&self.node);
-        self.baseline = seen.redundancy.clone();
-        self.phase = Phase::Draining;
-
-        let action = Action::new(format!("Moving resources off {}", self.node));
-        let action = action.disrupts(Disruption::Drain { node: self.node.clone() });
-        Ok(action.edit(self.standby(seen, true)).into())
-    }
-
-    fn standby(&self, seen: &Observation<'_>, is_on: bool) -> Operation {
-        if self.was_standby {
-            return NOTHING;
-        }
-        edit::standby(&seen.facts.cib, &self.node, is_on)
-    }
-
-    fn fence_when_drained(&mut self, seen: &Observation<'_>) -> Result<Step, Failure> {
-        let node = self.node.clone();
-        if !seen.in_standby.contains(&node) {
-            return Err(Cause::Failed.because(format!("{node} was taken out of standby")));
-        }
-        if let Some(outage) = seen.lost_service(&self.baseline) {
-            return Ok(Step::stalled(format!("without {node}, {outage}")));
-        }
-        if !seen.is_idle() {
-            let failure = Cause::Failed
-                .because("the cluster still has pending actions: see 'systole status'");
-            return Ok(Step::Wait { limit_s: self.timeout_s, failure });
-        }
-        if let Some(id) = seen.remaining_on(&node) {
-            return Ok(Step::stalled(format!("{id} cannot be moved off the node")));
-        }
-        self.ensure_fenceable(seen)?;
-
-        self.earlier_fences.clear();
-        self.earlier_fences = self.fences(seen).map(|fence| fence.id.clone()).collect();
-        self.earlier_result =
-            edit::node_attribute(&seen.facts.cib, &node, ATTRIBUTE).map(str::to_owned);
-        self.ring = seen.facts.ring;
-        self.bystanders = seen.online.iter().filter(|other| **other != node).cloned().collect();
-        self.since_ms = seen.facts.now_ms;
-        self.phase = Phase::Fencing;
-
-        let note = self.begin_expiry(seen).unwrap_or_else(|| format!("Fencing {node}"));
-        let action = Action::new(note).request(self.fence_request());
-        Ok(action.disrupts(Disruption::TakeDown { node }).into())
-    }
-
-    fn await_fence(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
-        match self.fences(seen).last().map(|fence| &fence.state) {
-            Some(State::Done) => {}
-            Some(State::Failed(reason)) => {
-                return Err(Cause::Failed.because(reason));
-            }
-            // It is not repeated, because the node may have been fenced without a trace.
-            None if age.suggests_lost_request() => {
-                return Err(Cause::Cancelled.because("the DC changed before the fence began"));
-            }
-            Some(State::Pending) | None => {
-                return Ok(Step::wait(FENCE_S, "the fence was not confirmed"));
+    /// Puts the clients' measurements into the result of the step.
+    fn record_measurements(&mut self, seen: &Observation<'_>) {
+        let Some(round) = self.round.take() else { return };
+        let mut clients = Vec::new();
+        let mut answers = Vec::new();
+        for (slot, finding) in round.findings(seen) {
+            if let (Some(probe), Ok(measurement)) = (self.plan.probes.get(slot), finding) {
+                answers.push((probe.clone(), measurement.unserved.clone()));
+                clients.push(report::ClientResult {
+                    service: probe.service.clone(),
+                    title: probe.method.title(),
+                    node: round.clients[&slot].clone(),
+                    measurement,
+                });
             }
         }
 
-        self.fenced_ms = seen.facts.now_ms.saturating_sub(self.since_ms);
-        self.since_ms = seen.facts.now_ms;
-        self.phase = Phase::Rejoining;
-        let note =
-            format!("The fence device confirmed the fencing. Waiting for {} to rejoin", self.node);
-        Ok(Action::new(note).into())
+        self.note_clients(seen, &answers);
+
+        let longest = clients.iter().map(|client| client.measurement.downtime_ms()).max();
+        if let Some(result) = self.result() {
+            result.downtime_ms = longest.or(result.downtime_ms);
+            result.clients = clients;
+        }
     }
 
-    fn await_return(&mut self, seen: &Observation<'_>) -> Result<Step, Failure> {
-        // An unchanged ring means that the other nodes have not yet noticed the node's loss.
-        let is_back = seen.facts.ring != self.ring && seen.online.contains(&self.node);
+    /// The next cleanup of a failure that the drill may have caused, or a wait for the effect of the last one.
+    ///
+    /// Each gets two tries: a request is lost with its DC, but a resource that keeps failing must keep its fail count.
+    fn clean_up(&mut self, seen: &Observation<'_>, age: Age) -> Option<Step> {
+        const TRIES_MAX: u8 = 2;
+        const EFFECT_S: u64 = 10;
 
-        // The daemon of a node that has outlived its fence restarts, and is worth a short wait.
-        if let Some(reason) = self.outlived(seen) {
-            let failure = Cause::Failed.because(reason);
-            return if is_back {
-                Err(failure)
-            } else {
-                Ok(Step::Wait { limit_s: LOSS_NOTICED_S, failure })
+        let touched = Vec::from_iter(self.touched.iter().filter_map(|name| self.plan.unit(name)));
+        let lost = self.course.as_ref().map(|course| &course.expectation.lost);
+        let is_node_down = lost.is_some_and(|lost| !lost.is_empty());
+
+        for failure in self.new_failures(seen) {
+            if !is_node_down && !touched.iter().any(|unit| unit.contains(&failure.lineage)) {
+                continue;
+            }
+            // That failure is real, and its cleanup would only cause the next one.
+            let has_left = |unit: &&Unit| {
+                unit.home == failure.node
+                    && unit.contains(&failure.lineage)
+                    && self.refuge(seen, unit).is_some()
             };
-        }
-
-        if is_back {
-            self.back_ms = seen.facts.now_ms.saturating_sub(self.since_ms);
-            return Ok(self.release(seen, Some(&self.passed())));
-        }
-
-        let last = seen.facts.fences.iter().rfind(|fence| fence.target == self.node);
-        if let Some(text) = last.and_then(crm_fencer::Record::left_off) {
-            return Err(Cause::Failed.because(text.trim_end_matches('.')));
-        }
-        let reason = format!(
-            "the node was fenced after {:.1} s, but did not rejoin within {} s",
-            seconds(self.fenced_ms),
-            self.timeout_s
-        );
-        Ok(Step::Wait { limit_s: self.timeout_s, failure: Cause::Failed.because(reason) })
-    }
-
-    fn outlived(&self, seen: &Observation<'_>) -> Option<String> {
-        let value = edit::node_attribute(&seen.facts.cib, &self.node, ATTRIBUTE)?;
-        let is_new = self.watchdog.is_none() && self.earlier_result.as_deref() != Some(value);
-
-        // A record of release 0.5.0 has no earlier result, and an old failure must not count for it.
-        match DrillResult::split(value)? {
-            (_, DrillResult::Failed(reason))
-                if is_new
-                    && edit::node_attribute(&seen.facts.cib, &self.node, REFUSED_ATTRIBUTE)
-                        .is_some() =>
-            {
-                Some(reason)
+            if touched.iter().any(has_left) {
+                continue;
             }
-            _ => None,
+
+            let tries =
+                self.cleanups.entry(format!("{} {}", failure.resource, failure.node)).or_default();
+            if *tries > 0 && age.elapsed.as_secs() < EFFECT_S {
+                return Some(Step::wait(2 * EFFECT_S, "a failure was not cleared"));
+            }
+            if *tries < TRIES_MAX {
+                *tries += 1;
+                let note =
+                    format!("Clearing the failure of {} on {}", failure.resource, failure.node);
+                let node = Some(failure.node.clone());
+                let request =
+                    Request::ForgetResource { node, resource: Some(failure.resource.clone()) };
+                return Some(Action::new(note).request(request).into());
+            }
         }
+        None
     }
 
-    fn passed(&self) -> DrillResult {
-        DrillResult::Passed {
-            fenced_after: Duration::from_millis(self.fenced_ms),
-            back_after: Duration::from_millis(self.back_ms),
+    /// The resources that have failed on some node since the drill began.
+    fn new_failures(&self, seen: &Observation<'_>) -> Vec<FailCount> {
+        let mut found = Vec::new();
+        for failure in seen.failures.iter().filter(|one| !self.before.failures.contains(&one.id)) {
+            let FailedOperation { resource, node, lineage, .. } = failure.clone();
+            found.push(FailCount { resource, node, lineage });
         }
+
+        let counts = seen.fail_counts.iter().filter(|one| !self.before.fail_counts.contains(one));
+        found.extend(counts.cloned());
+        found
     }
 
-    fn with_outage(&self, seen: &Observation<'_>, result: String) -> String {
-        match self.baseline.service_down_in(&seen.redundancy, |_| true) {
-            Some(outage) => format!("{result}; {outage}"),
-            None => result,
-        }
-    }
-
-    /// Ends the standby, and records the result if fencing was tested.
-    fn release(&mut self, seen: &Observation<'_>, result: Option<&DrillResult>) -> Step {
-        let mut edits = vec![self.standby(seen, false)];
-        if self.watchdog.is_some() {
-            edits.push(self.watchdog_record(seen, result));
-        } else if let Some(result) = result {
-            let value = format!("{} {result}", seen.facts.now.text());
-            edits.push(edit::set_in_node(&seen.facts.cib, &self.node, ATTRIBUTE, &value));
-            edits.push(self.wiring_record(seen, result));
-        }
-        self.phase = Phase::Released { was_fenced: self.phase != Phase::Draining };
-
-        let action = Action::new(format!("Returning {} to its previous state", self.node))
-            .edit(edit::all(edits));
-        Action { request: seen.cleanup_after_drain(&self.baseline), ..action }.into()
+    fn has_root_programs(&self) -> bool {
+        let mut methods = self.plan.probes.iter().map(|probe| &probe.method);
+        methods.any(|method| matches!(method, Method::Commits(_) | Method::Command(_)))
     }
 }
 
-impl Stored for Drill {
-    const TAG: &'static str = "drill";
+impl<S: Switch> Stored for Drill<S> {
+    const TAG: &'static str = KIND;
 }
 
-impl Kind for Drill {
+impl<S: Switch> Kind for Drill<S> {
     fn name(&self) -> &'static str {
-        "drill"
+        KIND
     }
 
     fn title(&self) -> String {
-        let subject = if self.watchdog.is_some() { "watchdog" } else { "fence" };
-        format!("{subject} drill of {}", self.node)
+        "failover drill".to_owned()
     }
 
     fn claims(&self) -> Claims {
-        Claims::to_drain([&self.node])
+        let taken_down = self.plan.events.iter().filter(|event| event.takes_node_down());
+        Claims {
+            nodes: taken_down.map(|event| event.node().to_owned()).collect(),
+            ..Claims::exclusive()
+        }
     }
 
+    /// Even a gentle step can end in a fence, if a stop fails.
     fn rights(&self, cib: &Doc) -> Result<Vec<Request>, Failure> {
-        let result = edit::set_in_node(cib, &self.node, ATTRIBUTE, "passed");
-        Ok(vec![write(edit::standby(cib, &self.node, true)), write(result), self.fence_request()])
+        let mut requests = Vec::new();
+        for (_, node) in cib_model::node_names(cib.root()) {
+            requests.extend(FenceDrill::new(node, 0).rights(cib)?);
+        }
+
+        for unit in &self.plan.units {
+            for resource in &unit.resources {
+                requests.push(write(Pause::on_node(&resource.id, &unit.home, super::NEVER).begin));
+            }
+            if let Some(id) = &unit.switches {
+                requests.extend(S::to(id, &unit.home).rights(cib)?);
+            }
+        }
+
+        // Whoever may add a resource can have any program run as root anyway.
+        if self.has_root_programs() {
+            let id = edit::free_id(cib, "systole-drill-client");
+            let agent =
+                [("id", &*id), ("class", "ocf"), ("provider", "systole"), ("type", "process")];
+            let xml = Doc::with_attrs("primitive", &agent).to_compact_xml();
+            requests.push(write(Operation::Create {
+                target: Target::Section("resources".to_owned()),
+                xml,
+            }));
+        }
+        Ok(requests)
     }
 
     fn is_new(&self) -> bool {
         self.phase == Phase::New
     }
 
+    fn ordered_by(&mut self, user: &str) {
+        // A client must not supply any state of its own.
+        *self = Drill::new(std::mem::take(&mut self.plan));
+        self.report.user = user.to_owned();
+    }
+
     fn step(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
-        if let Some(victim) = self.wrong_victim(seen).cloned() {
-            return self.restore_victim(seen, age, victim);
+        let Plan { events, probes, timeout_s, .. } = &self.plan;
+        if events.len() > STEPS_MAX || probes.len() > PROBES_MAX || *timeout_s > TIMEOUT_MAX_S {
+            return Err(Cause::Invalid.because("the plan of the drill is too large"));
         }
 
-        match self.phase {
-            Phase::New => self.drain(seen),
-            Phase::Draining => self.fence_when_drained(seen),
-            Phase::Fencing if self.watchdog.is_some() => self.await_expiry(seen),
-            Phase::Fencing => self.await_fence(seen, age),
-            Phase::Rejoining => self.await_return(seen),
-            Phase::Released { .. } if is_settling(seen, age) => Ok(Step::wait(SETTLE_S, UNSETTLED)),
-            Phase::Released { .. } => {
-                Ok(Step::Done(self.with_outage(seen, self.passed().to_string())))
-            }
-        }
+        self.tick(seen, age);
+        let step = self.advance(seen, age)?;
+        self.log(&step);
+        Ok(step)
     }
 
     fn undo(
@@ -349,46 +382,14 @@ impl Kind for Drill {
         age: Age,
         failure: &Failure,
     ) -> Result<Step, Failure> {
-        let Phase::Released { was_fenced } = self.phase else {
-            if let Some(victim) = self.wrong_victim(seen).cloned() {
-                return match self.restore_victim(seen, age, victim) {
-                    Ok(step @ Step::Act(_)) => Ok(step),
-                    _ => Ok(self.release(seen, Some(&DrillResult::Failed(self.miswiring(seen))))),
-                };
-            }
-
-            // A fence cannot be withdrawn, and resources must not return just before it.
-            let limit_s = match self.fences(seen).last().map(|fence| &fence.state) {
-                _ if self.may_yet_expire(seen) => watchdog::EXPIRY_S,
-                Some(State::Pending) => FENCE_S,
-                // The next procedure must see that the node is down.
-                Some(State::Done) if seen.facts.ring == self.ring => LOSS_NOTICED_S,
-                Some(_) => 0,
-                None => 3,
-            };
-            if self.phase == Phase::Fencing && age.elapsed.as_secs() < limit_s {
-                return Ok(Step::wait(limit_s, "the fence did not end"));
-            }
-            if self.phase == Phase::Draining || failure.cause == Cause::Cancelled {
-                return Ok(self.release(seen, None));
-            }
-            return Ok(self.release(seen, Some(&DrillResult::Failed(failure.reason.clone()))));
-        };
-
-        if is_settling(seen, age) {
-            return Ok(Step::wait(SETTLE_S, UNSETTLED));
-        }
-
-        let node = &self.node;
-        let observed = match (was_fenced, seen.online.contains(node)) {
-            (_, false) => format!("{node} is not online: start it"),
-            (true, true) => format!("{node} is up and can run resources again"),
-            (false, true) => format!("{node} was not fenced and can run resources as before"),
-        };
-        Ok(Step::Done(self.with_outage(seen, observed)))
+        let idle_ms = seen.facts.now_ms.saturating_sub(self.acted_ms);
+        self.tick(seen, age);
+        let step = self.end(seen, age, Some(failure), idle_ms);
+        self.log(&step);
+        Ok(step)
     }
 
-    fn figures(&self) -> BTreeMap<String, u64> {
-        [(FENCED_MS.to_owned(), self.fenced_ms), (BACK_MS.to_owned(), self.back_ms)].into()
+    fn tasks(&self) -> Vec<Task> {
+        self.round.iter().flat_map(|round| round.tasks(&self.plan)).collect()
     }
 }

@@ -117,11 +117,15 @@ fn knock(address: SocketAddr) -> io::Result<()> {
 
 /// Tests that a server keeps a connection open, or greets.
 fn visit(address: SocketAddr) -> io::Result<()> {
-    let mut stream = connect(address)?;
+    let stream = connect(address)?;
     stream.set_read_timeout(Some(HANG_UP_TIME))?;
-    match stream.read(&mut [0; 512]) {
-        Ok(0) => Err(io::Error::other("the connection is closed at once")),
-        Err(error) if !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
+
+    // Unlike a plain read, this goes on after a signal.
+    match io::BufReader::new(stream).bytes().next() {
+        None => Err(io::Error::other("the connection is closed at once")),
+        Some(Err(error))
+            if !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) =>
+        {
             Err(error)
         }
         _ => Ok(()),

@@ -107,6 +107,9 @@ fn no_service_with_a_defect_on_the_standby_is_shown_as_proven() {
     add(&site, &[("intact", "systemd:intact"), ("outdated", "systemd:outdated")]);
     for id in ["intact", "outdated"] {
         site.run("node1", &format!("systole resource move {id} node2 --wait=300"));
+        site.until("a monitor has confirmed the start", || {
+            node_state(&report(&site, "node1", "readiness"), id, "node2")["evidence"] == "started"
+        });
         site.run("node1", &format!("systole resource clear {id} --wait=300"));
     }
     site.run("node2", DAMAGE);

@@ -336,7 +336,7 @@ impl World {
             }
             "start" | "stop" | "migrate_to" | "promote" | "demote" => self.act(id, &ended),
             "migrate_from" if !is_active => code::ERROR,
-            "monitor" if fails && is_active => {
+            "monitor" if is_active && (fails || self.has_died_of_defect(resource, id)) => {
                 self.is_gone(id, resource);
                 code::NOT_RUNNING
             }

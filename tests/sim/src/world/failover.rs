@@ -3,13 +3,14 @@
 
 use std::sync::Arc;
 
+use cib_model::crash_loop::PROBATION;
 use cib_model::{Model, Time};
 use crm_health::failover::Survey;
 use crm_health::readiness::stranded;
 use crm_node::{Input, Node, ReadinessJob};
 use crm_readiness::{Requirement, Verdict};
 use crm_scheduler::overview::{Overview, overview};
-use membership_base::NodeId;
+use membership_base::{Instant, NodeId};
 
 use super::{Report, Scenario, WALL_MS, What, World, draw, replicas};
 
@@ -20,8 +21,10 @@ pub(super) enum Defect {
     Detectable,
     /// Only a start would show it, and none has been tried.
     Hidden,
-    /// A start has failed because of it.
+    /// A start has failed because of it, or the resource has died.
     Hit,
+    /// Each start succeeds, and the resource dies at the end of its probation. It becomes [`Defect::Hit`].
+    Dies { started_at: Option<Instant>, has_died: bool },
 }
 
 /// Like [`super::run`], with readiness checks, which fail on the second node. In the end, all members must
@@ -52,10 +55,28 @@ impl World {
         let Some(defect) = self.faults.defects.get_mut(&(resource.to_owned(), host)) else {
             return false;
         };
-        if *defect == Defect::Hidden {
-            *defect = Defect::Hit;
+        match defect {
+            Defect::Dies { started_at, .. } => {
+                *started_at = Some(self.now);
+                return false;
+            }
+            Defect::Hidden => *defect = Defect::Hit,
+            Defect::Detectable | Defect::Hit => {}
         }
         true
+    }
+
+    /// Whether a monitor finds a resource dead because of a defect of its host.
+    pub(super) fn has_died_of_defect(&mut self, resource: &str, host: NodeId) -> bool {
+        match self.faults.defects.get_mut(&(resource.to_owned(), host)) {
+            Some(Defect::Dies { started_at: Some(at), has_died })
+                if *at + PROBATION <= self.now =>
+            {
+                *has_died = true;
+                true
+            }
+            _ => false,
+        }
     }
 
     pub(super) fn readiness_job(&mut self, host: NodeId, incarnation: u64, job: ReadinessJob) {

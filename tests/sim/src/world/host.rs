@@ -128,7 +128,7 @@ pub(crate) struct Host {
     /// The result of every readiness check; `None` if the daemon runs none.
     pub(crate) readiness: Option<crm_readiness::Verdict>,
     /// The daemon's records of starts, as they are on the disk.
-    pub(crate) recorded_starts: crm_readiness::Starts,
+    pub(crate) evidence: crm_readiness::Records,
     /// The ring has no room for the next message.
     pub(crate) ring_is_full: bool,
     /// The next daemon hangs before sending its join message.
@@ -188,7 +188,7 @@ impl Host {
             errands_end: Instant(0),
             release: Release::Same,
             readiness: None,
-            recorded_starts: crm_readiness::Starts::new(),
+            evidence: crm_readiness::Records::new(),
             ring_is_full: false,
             hangs_when_joining: false,
             hangs_after_greeting: false,
@@ -288,11 +288,8 @@ impl Host {
         .with_grace_extension(network.grace_extension)
         .with_voting(super::votes::voting(self.id, rules))
         .with_self_fencing(self_fencing);
-        let node = if self.readiness.is_some() {
-            node.with_recorded_starts(self.recorded_starts.clone())
-        } else {
-            node
-        };
+        let node =
+            if self.readiness.is_some() { node.with_evidence(self.evidence.clone()) } else { node };
         self.reserve = crm_node::RESERVED_RECORDS;
         self.daemon = Some(Daemon {
             member: None,

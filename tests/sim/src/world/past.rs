@@ -12,6 +12,7 @@ mod operator;
 mod preferences;
 mod sites;
 mod splits;
+mod views;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

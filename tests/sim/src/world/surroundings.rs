@@ -296,8 +296,8 @@ impl Driver for Surroundings<'_> {
         Ok(())
     }
 
-    fn save_starts(&mut self, starts: crm_readiness::Starts) {
-        self.world.host(self.id).recorded_starts = starts;
+    fn save_evidence(&mut self, records: crm_readiness::Records) {
+        self.world.host(self.id).evidence = records;
     }
 
     fn check_readiness(&mut self, job: crm_node::ReadinessJob) {

@@ -1,7 +1,7 @@
 //! The forecast, as `systole check --json` prints it, and the drill that has tested it.
 
+use admin_ops::drill::{self, Report};
 use admin_ops::judge::forecast::{self, Effort, Table};
-use admin_ops::recovery::failover_drill::{self, Report};
 
 use crate::caller::{Caller, Reply};
 use crate::problem::Problem;
@@ -22,5 +22,5 @@ pub(crate) async fn show(caller: Caller) -> Reply<Table> {
     responses((status = 200, description = "The report; `null` if there has been no drill", body = Option<Report>))
 )]
 pub(crate) async fn last_drill(caller: Caller) -> Reply<Option<Report>> {
-    caller.reply(failover_drill::last).await
+    caller.reply(drill::last).await
 }

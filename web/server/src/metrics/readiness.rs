@@ -1,7 +1,7 @@
 //! Failover readiness metrics.
 
-use admin_ops::judge::readiness::{NodeState, Report, State};
-use admin_ops::recovery::failover_drill::{self, Verdict};
+use admin_ops::drill::{self, Verdict};
+use admin_ops::judge::readiness::{NodeState, Report, State, Survey};
 use admin_ops::state::status::ClusterState;
 use prometheus_client::registry::Registry;
 
@@ -31,7 +31,7 @@ pub(super) fn register(to: &mut Registry, report: &Report) {
 
 /// These metrics are absent until there has been a failover drill.
 pub(super) fn register_drill(to: &mut Registry, cluster: &ClusterState) {
-    let Some(report) = failover_drill::summary_of(&cluster.cib) else { return };
+    let Some(report) = drill::summary_of(&cluster.cib) else { return };
 
     let age_s = u32::try_from(cluster.now.seconds.saturating_sub(report.ended_s()).max(0))
         .unwrap_or(u32::MAX);
@@ -42,8 +42,11 @@ pub(super) fn register_drill(to: &mut Registry, cluster: &ClusterState) {
         age_s.into(),
     );
 
-    let has_passed = flag(report.verdict == Verdict::Passed);
-    one(to, "systole_drill_passed", "Whether the last failover drill has passed", has_passed);
+    let mut results = cluster.checks.iter();
+    let has_failure =
+        results.any(|all| !Survey::new(&cluster.view, all).standing_failures().is_empty());
+    let help = "Whether the last failover drill has passed, and no failure of a resource on a node is on record";
+    one(to, "systole_drill_passed", help, flag(report.verdict == Verdict::Passed && !has_failure));
 
     let help = "Whether a service, the fencing or the set of nodes has changed since the last failover drill";
     one(to, "systole_drill_outdated", help, flag(!report.outdated_by.is_empty()));

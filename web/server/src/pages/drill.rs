@@ -1,6 +1,6 @@
 //! The page with the report of the last failover drill.
 
-use admin_ops::recovery::failover_drill::{self, Report, Verdict};
+use admin_ops::drill::{self, Report, Verdict};
 use askama::Template;
 use axum::extract::State;
 
@@ -24,6 +24,6 @@ fn tone_of(verdict: &Verdict) -> Severity {
 }
 
 pub(super) async fn show(State(app): State<App>, ConsoleUser(user): ConsoleUser) -> PageResult {
-    let report = app.daemon.run(&user.name, failover_drill::last).await?;
+    let report = app.daemon.run(&user.name, drill::last).await?;
     render(&Page { frame: Frame::new(&app, &user, "readiness"), report })
 }

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use cib_model::container::INTERVAL;
+use cib_model::crash_loop::PROBATION;
 use cib_model::text::parse_ms;
 use resource_agents_agents::ocf::{Context, ExitCode, Failure};
 use resource_agents_agents::overload::Deadline;
@@ -22,9 +23,7 @@ const MORE_TIME: &str = "if it needs longer, as for a migration, set x-systole.s
 
 /// After so many recent failures, a container must run for the [`PROBATION`] before its start succeeds. A crash loop
 /// then consists of failed starts, which the cluster repeats with a backoff.
-const CRASH_LOOP: u32 = 2;
-/// Docker, too, takes a container that has run for this time as started.
-const PROBATION: Duration = Duration::from_secs(10);
+const FAILURES_BEFORE_PROBATION: u32 = 2;
 
 /// Counts failed checks as Docker does, which checks less often than a start.
 ///
@@ -73,7 +72,8 @@ pub(super) fn wait_until_healthy(
     let began = Instant::now();
     let mut patience = Patience::of(context, config, began);
     let recent_failures = context.variable(RECENT_FAILURES).and_then(|text| text.parse().ok());
-    let probation = if recent_failures >= Some(CRASH_LOOP) { PROBATION } else { Duration::ZERO };
+    let probation =
+        if recent_failures >= Some(FAILURES_BEFORE_PROBATION) { PROBATION } else { Duration::ZERO };
 
     loop {
         let state = instance.state()?;

@@ -27,7 +27,7 @@ use cib_store::Requester;
 use cib_xml::Doc;
 use crm_api::secret::{Change, Place};
 use crm_procedures::kinds::Reader;
-use crm_procedures::kinds::failover_drill::Writer;
+use crm_procedures::kinds::drill::Writer;
 use crm_procedures::needs::Needs;
 use crm_procedures::replicated::Replicated;
 use crm_procedures::workload::{Access, AccountSurvey, Replication, Workload};

@@ -6,7 +6,7 @@ use crm_api::Request;
 use crm_procedures::claims::Claims;
 use crm_procedures::guard::{Disruption, Interruption};
 use crm_procedures::kinds::Stored;
-use crm_procedures::kinds::failover_drill::Switch;
+use crm_procedures::kinds::drill::Switch;
 use crm_procedures::observation::Observation;
 use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
 use database_replication::{Backlog, Report};

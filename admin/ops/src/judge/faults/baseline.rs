@@ -1,24 +1,22 @@
-//! The idle cluster in which faults are simulated.
+//! The idle cluster for which the forecast is asked.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use admin_base::simulation::{Event, Failures, OpResult, SimulationResult, simulate};
-use cib_model::base_name;
+use admin_base::simulation::{Event, Failures, SimulationResult, simulate};
 use cib_xml::Doc;
-use crm_health::ClusterState;
 use crm_health::failover::{Ban, Survey};
-use crm_health::forecast::{Effort, Failure, Forecast, Kind};
+use crm_health::forecast::reason_against;
+use crm_health::{ClusterState, services};
 use crm_readiness::Results;
-use crm_scheduler::overview::{NodeSort, Overview};
+use crm_scheduler::explain::obstacles;
+use crm_scheduler::overview::NodeSort;
 
-use super::fault::Fault;
-use super::recovery::{self, Recovery};
-use super::{Consequence, Outcome, consequences, listed};
-use crate::shared::edit::{refusal, refused};
+use super::consequences::Consequences;
+use super::{Consequence, Outcome, listed};
+use crate::shared::edit::refusal;
 use crate::state::facts::Facts;
-use crate::state::node;
 use crate::state::status::view_of;
-use crate::writing::preview;
 
 /// A cluster after its pending actions.
 pub(super) struct Idle {
@@ -32,34 +30,10 @@ pub(super) struct Idle {
     pub(super) unchecked: Vec<String>,
 }
 
-/// The loss of nodes is a matter for the forecast. All other faults only concern the scheduler, and are simulated here.
-pub(super) struct Baseline<'a> {
-    pub(super) idle: &'a Idle,
-    pub(super) forecast: Forecast<'a>,
-}
-
-/// A simulated fault.
-pub(super) struct Trial {
-    pub(super) consequences: Vec<Consequence>,
-    /// `None` if the cluster does not detect the fault, or the forecast has answered.
-    pub(super) after: Option<SimulationResult>,
-    pub(super) recovery: Option<Recovery>,
-    /// Why the forecast has no answer for some services.
-    pub(super) doubts: Vec<String>,
-}
-
-impl Trial {
-    pub(super) fn is_survived(&self) -> bool {
-        self.consequences.iter().all(|one| one.outcome.is_survived())
-    }
-}
-
-fn run(
-    cib: &Arc<Doc>,
-    events: &[Event<'_>],
-    failures: Failures<'_>,
-) -> anyhow::Result<SimulationResult> {
-    simulate(Arc::clone(cib), events, failures).map_err(|error| refusal(error.exit, error.text))
+/// Lets the cluster come to rest after these changes of its membership.
+fn run(cib: &Arc<Doc>, events: &[Event<'_>]) -> anyhow::Result<SimulationResult> {
+    let result = simulate(Arc::clone(cib), events, Failures::default());
+    result.map_err(|error| refusal(error.exit, error.text))
 }
 
 impl Idle {
@@ -69,17 +43,22 @@ impl Idle {
         let survey = Survey::new(&view, &results);
         let (bans, unchecked) = (survey.bans(), unchecked(&survey, &results));
 
+        // The simulation lets every fence succeed, on which no forecast may count.
+        let awaits_fence = facts.is_live && view.nodes.iter().any(|node| node.unclean);
+        let present = awaits_fence.then(|| Arc::new(cib.clone()));
+
         let cib = cib_schema::latest(&Arc::new(with_bans(cib, &bans)));
-        let mut simulated = run(&cib, &[], Failures::default())?;
+        let mut simulated = run(&cib, &[])?;
         let assumed_up = !simulated.view.nodes.iter().any(|node| node.online);
         if assumed_up {
             let members = simulated.view.nodes.iter().filter(|node| node.sort == NodeSort::Cluster);
             let up = members.map(|node| Event::NodeUp(&node.name));
             let events: Vec<_> = up.chain([Event::Quorum("1")]).collect();
-            simulated = run(&cib, &events, Failures::default())?;
+            simulated = run(&cib, &events)?;
         }
 
-        let mut facts = Facts { cib: without_bans(&simulated.cib, &bans), ..facts.clone() };
+        let cib = present.unwrap_or_else(|| without_bans(&simulated.cib, &bans));
+        let mut facts = Facts { cib, ..facts.clone() };
         if assumed_up {
             facts.info.quorate = true;
             for (_, _, is_member) in &mut facts.info.nodes {
@@ -89,92 +68,40 @@ impl Idle {
         let state = ClusterState::of(workloads_list::ALL, facts);
         Ok(Idle { simulated, bans, state, assumed_up, unchecked })
     }
-}
-
-impl<'a> Baseline<'a> {
-    pub(super) fn new(idle: &'a Idle) -> Baseline<'a> {
-        Baseline { idle, forecast: Forecast::new(&idle.state, Effort::UNLIMITED) }
-    }
-
-    pub(super) fn view(&self) -> &'a Overview {
-        &self.idle.simulated.view
-    }
 
     pub(super) fn has_fencing(&self) -> bool {
-        self.view().model().options.flag("fencing-enabled")
+        self.state.model.options.flag("fencing-enabled")
     }
 
-    pub(super) fn try_fault(&self, fault: &Fault) -> anyhow::Result<Trial> {
-        if let Fault::Failure { name, promoted, monitor: None, .. } = fault {
-            let what = if *promoted { "monitor with role=Promoted" } else { "recurring monitor" };
-            let (names, detail) = (vec![name.clone()], format!("the resource has no {what}"));
-            let consequences = vec![Consequence { outcome: Outcome::Unnoticed, names, detail }];
-            return Ok(Trial { consequences, after: None, recovery: None, doubts: Vec::new() });
+    /// The services that should run, and do not even without a fault.
+    pub(super) fn stopped(&self) -> Vec<Consequence> {
+        let view = &self.simulated.view;
+        let down = &services::services_where(view, |rsc| !rsc.disabled) - &services::running(view);
+
+        // The first member of a group has the reason why the whole group is down.
+        let mut firsts = BTreeMap::new();
+        for (name, ix) in services::all(view).into_iter().filter(|(name, _)| down.contains(name)) {
+            let part = &view.resources[ix];
+            let first = if *part.def.id == *name { &*part.id } else { name };
+            firsts.entry(services::outermost(view, (name, ix), &down)).or_insert(first);
         }
-        if let Fault::Lost(nodes) = fault {
-            let outlook = self.forecast.after(&Failure::new(Kind::SwitchedOff, nodes));
-            let consequences = consequences::of_outlook(nodes, self.view(), &outlook);
-            let recovery = recovery::of_loss(fault, &self.forecast, &outlook);
-            let doubts = consequences::doubts(&outlook);
-            return Ok(Trial { consequences, after: None, recovery, doubts });
+        if firsts.is_empty() {
+            return Vec::new();
         }
 
-        let after = self.after(fault)?;
-        let mut consequences = Vec::new();
-        if !after.fenced.is_empty() {
-            let unfenced = self.forecast.unfenced(&after.fenced);
-            consequences.extend(consequences::of_unfenced(&unfenced));
+        let model = Arc::new(view.model().clone());
+        let known = obstacles(&model, model.now, firsts.values().copied());
+        let mut found = Consequences::default();
+        for (name, first) in firsts {
+            let reason =
+                known.get(first).and_then(|own| reason_against(own, &self.bans, |_| false));
+            found.add(
+                Outcome::Down,
+                name,
+                reason.as_deref().unwrap_or("no node is allowed to run it"),
+            );
         }
-        consequences.extend(consequences::of(fault, self.view(), &after, &self.idle.bans));
-        let recovery = recovery::of_failure(fault, &self.forecast, &after.transitions);
-        Ok(Trial { consequences, after: Some(after), recovery, doubts: Vec::new() })
-    }
-
-    /// The state in which a second fault would find the cluster.
-    pub(super) fn after(&self, fault: &Fault) -> anyhow::Result<SimulationResult> {
-        self.simulate(&self.idle.simulated.cib, fault, Failures::default())
-    }
-
-    fn simulate(
-        &self,
-        cib: &Arc<Doc>,
-        fault: &Fault,
-        failures: Failures<'_>,
-    ) -> anyhow::Result<SimulationResult> {
-        match fault {
-            Fault::Nothing | Fault::Failure { monitor: None, .. } => run(cib, &[], failures),
-            Fault::Lost(nodes) | Fault::Unfenced(nodes) => {
-                let lost = nodes.iter().map(|node| Event::NodeFail(node));
-                let quorum =
-                    (!self.forecast.has_quorum_without(nodes)).then_some(Event::Quorum("0"));
-                let failures =
-                    Failures { fencing: matches!(fault, Fault::Unfenced(_)), ..failures };
-                run(cib, &lost.chain(quorum).collect::<Vec<_>>(), failures)
-            }
-            Fault::Standby(node) => {
-                let operation = node::set(cib, &self.idle.state.info, node, "standby", "on")?;
-                run(&Arc::new(preview::after(cib, &operation).map_err(refused)?), &[], failures)
-            }
-            Fault::Failure { monitor: Some((resource, interval_ms)), node, .. } => {
-                let interval_ms = *interval_ms;
-                let result = OpResult { resource, operation: "monitor", interval_ms, node, rc: 1 };
-                run(cib, &[Event::Result(result)], failures)
-            }
-            Fault::Recovery { first, operation, id, node } => {
-                // The history of an anonymous clone's instance has no number.
-                let operations = &[id.as_str(), base_name(id)].map(|resource| OpResult {
-                    resource,
-                    operation,
-                    interval_ms: 0,
-                    node,
-                    rc: 1,
-                });
-                self.simulate(cib, first, Failures { operations, fencing: false })
-            }
-            Fault::Both(first, second) => {
-                self.simulate(&self.simulate(cib, first, failures)?.cib, second, failures)
-            }
-        }
+        found.into_list()
     }
 }
 

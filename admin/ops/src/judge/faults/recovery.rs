@@ -1,16 +1,13 @@
 //! Expected recovery times: the cluster's timers, and the longest path through the recovery's operations.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
 use crm_api::{Request, Response};
-use crm_graph::Transition;
 use crm_health::forecast::{Durations, Forecast, Outlook};
 use crm_history::Entry;
 use serde::Serialize;
 
-use super::fault::Fault;
 use crate::Cluster;
 
 /// The number of history entries that are read.
@@ -79,48 +76,21 @@ pub(super) fn add_history(cluster: &mut Cluster, durations: &mut Durations) -> a
 }
 
 /// The time until the last service is back. `None` if nothing has been measured, or no service is interrupted.
-pub(super) fn of_loss(
-    fault: &Fault,
-    forecast: &Forecast<'_>,
-    outlook: &Outlook<'_>,
-) -> Option<Recovery> {
+pub(super) fn of(fault: &str, forecast: &Forecast<'_>, outlook: &Outlook<'_>) -> Option<Recovery> {
     let delays = outlook.fates.iter().filter_map(|fate| fate.outcome.delay());
     let slowest =
         delays.max_by_key(|delay| delay.total()).filter(|_| !forecast.durations().is_empty())?;
 
     let mut unmeasured = outlook.unmeasured.clone();
-    if !forecast.has_timers() {
+    if !forecast.has_timers() && !outlook.lost.is_empty() {
         unmeasured.extend(["detection".to_owned(), "fencing".to_owned()]);
     }
     Some(Recovery {
-        fault: fault.to_string(),
+        fault: fault.to_owned(),
         total_ms: millis(slowest.detection) + millis(slowest.fencing) + millis(slowest.operations),
         detection_ms: millis(slowest.detection),
         fencing_ms: millis(slowest.fencing),
         operations_ms: millis(slowest.operations),
-        unmeasured: unmeasured.into_iter().collect(),
-    })
-}
-
-/// The same for the failure of a resource, which is noticed after a whole interval of its monitor.
-pub(super) fn of_failure(
-    fault: &Fault,
-    forecast: &Forecast<'_>,
-    transitions: &[Transition],
-) -> Option<Recovery> {
-    let Fault::Failure { monitor: Some((_, interval_ms)), .. } = fault else { return None };
-    if forecast.durations().is_empty() {
-        return None;
-    }
-
-    let mut unmeasured = BTreeSet::new();
-    let operations_ms = millis(forecast.durations().until_active(transitions, &mut unmeasured)?);
-    Some(Recovery {
-        fault: fault.to_string(),
-        total_ms: u64::from(*interval_ms) + operations_ms,
-        detection_ms: (*interval_ms).into(),
-        fencing_ms: 0,
-        operations_ms,
         unmeasured: unmeasured.into_iter().collect(),
     })
 }

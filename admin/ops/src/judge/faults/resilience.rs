@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cib_xml::Doc;
+use crm_health::forecast::{self, Event};
 use crm_health::services;
 
-use super::baseline::{Baseline, Idle};
-use super::fault::{self, Fault};
-use super::{Finding, Outcome, partitions};
+use super::baseline::Idle;
+use super::{Finding, Outcome, Trials, cases};
 use crate::Cluster;
 use crate::state::facts::{self, Facts};
 
@@ -43,18 +43,18 @@ pub(super) fn compare(facts: &Facts, before: &Doc, after: &Doc) -> anyhow::Resul
     }
     let is_thorough = trials >= resources + 3 * nodes;
     let after = Idle::new(after.clone(), facts)?;
-    let after = Baseline::new(&after);
-    let found = outages(&after, is_thorough)?;
+    let after = Trials::new(&after);
+    let found = outages(&after, is_thorough);
     if found.is_empty() {
         return Ok(Vec::new());
     }
     let before = Idle::new(before.clone(), facts)?;
-    let before = Baseline::new(&before);
+    let before = Trials::new(&before);
     let (old, new) = (members(&before), members(&after));
     let running = services::running(before.view());
     // Compare by service and kind of fault: a weakness that only moves to another node is not new.
     let mut known = BTreeSet::new();
-    for (kind, finding) in outages(&before, is_thorough)? {
+    for (kind, finding) in outages(&before, is_thorough) {
         for one in finding.consequences {
             let services = one.names.iter().filter_map(|name| old.get(&**name)).flatten();
             known.extend(services.map(|service| (kind, one.outcome, *service)));
@@ -91,33 +91,42 @@ enum Kind {
 }
 
 /// The faults that are not survived. Missing fence devices have their own rule.
-fn outages(baseline: &Baseline<'_>, is_thorough: bool) -> anyhow::Result<Vec<(Kind, Finding)>> {
-    let view = baseline.view();
+fn outages(trials: &Trials<'_>, is_thorough: bool) -> Vec<(Kind, Finding)> {
+    let view = trials.view();
+    let mut events = cases::single(view);
+
+    // With fencing, an isolated node is a lost node.
+    let members = cases::members(view);
+    if is_thorough && !trials.idle.has_fencing() && members.len() > 1 {
+        events.extend(members.iter().map(|node| Event::loss(forecast::Kind::CutOff, [node])));
+    }
+
+    let unmonitored =
+        services::services_where(view, |rsc| services::monitor_interval(rsc).is_none());
     let mut found = Vec::new();
-    for fault in fault::all(view, &baseline.forecast, false) {
-        let kind = match &fault {
-            Fault::Lost(_) => Kind::Node,
-            Fault::Failure { monitor, .. } if is_thorough || monitor.is_none() => Kind::Resource,
+    for event in events {
+        let kind = match &event {
+            Event::Loss(_) => Kind::Node,
+            Event::Crash { service, .. } if is_thorough || unmonitored.contains(&**service) => {
+                Kind::Resource
+            }
             _ => continue,
         };
-        let mut consequences = baseline.try_fault(&fault)?.consequences;
-        consequences.retain(|one| !one.outcome.is_survived() && one.outcome != Outcome::Unfenced);
-        found.push((kind, Finding { fault: fault.to_string(), consequences }));
-    }
-    // With fencing, an isolated node is a lost node.
-    let members = fault::members(view);
-    if is_thorough && !baseline.has_fencing() && members.len() > 1 {
-        for node in members {
-            found.push((Kind::Node, partitions::try_split(baseline, &[node])));
+
+        let (mut finding, _) = trials.ask(&[event]);
+        finding
+            .consequences
+            .retain(|one| one.outcome.is_outage() && one.outcome != Outcome::Unfenced);
+        if finding.has_outage() {
+            found.push((kind, finding));
         }
     }
-    found.retain(|(_, finding)| !finding.consequences.is_empty());
-    Ok(found)
+    found
 }
 
 /// The services that each resource consists of.
-fn members<'a>(baseline: &'a Baseline<'_>) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
-    let view = baseline.view();
+fn members<'a>(trials: &'a Trials<'_>) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
+    let view = trials.view();
     let mut members = BTreeMap::<_, BTreeSet<_>>::new();
     for (name, ix) in services::all(view) {
         for above in services::lineage(view, ix) {

@@ -2,16 +2,13 @@
 //!
 //! No cluster survives all of these, so they are reported separately and do not affect the exit status.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 
-use admin_base::simulation::SimulationResult;
-use crm_graph::ActionKind;
+use crm_health::forecast::{Event, Need, Outlook};
 use serde::Serialize;
 
-use super::baseline::Baseline;
-use super::fault::{self, Fault};
-use super::{Consequence, Finding, Outcome, new_consequences, partitions};
+use super::{Finding, Outcome, Trials};
 
 /// Maximum number of simulations per kind, and of their product with the cluster's resources and nodes.
 const TRIALS_MAX: usize = 200;
@@ -82,130 +79,65 @@ impl fmt::Display for Scenario {
     }
 }
 
-/// Derives double faults from the single ones, and simulates them.
-pub(super) struct Scenarios<'a> {
-    baseline: &'a Baseline<'a>,
-    limit: usize,
-    /// The faults to try, and the number of those beyond the limit.
-    queued: BTreeMap<Kind, (Vec<Fault>, usize)>,
-    /// The consequences of single faults.
-    known: BTreeMap<Fault, Vec<Consequence>>,
-}
-
-impl<'a> Scenarios<'a> {
-    pub(super) fn new(baseline: &'a Baseline<'a>) -> Scenarios<'a> {
-        let view = baseline.view();
-        let limit =
-            (EFFORT_MAX / (view.resources.len() * view.nodes.len()).max(1)).clamp(1, TRIALS_MAX);
-        Scenarios { baseline, limit, queued: BTreeMap::new(), known: BTreeMap::new() }
+/// The second faults that may follow this one.
+pub(super) fn following(
+    first: &Event,
+    outlook: &Outlook<'_>,
+    has_fencing: bool,
+) -> Vec<(Kind, Event)> {
+    let mut found = Vec::new();
+    if let (Event::Loss(_), [node], true) = (first, &first.nodes()[..], has_fencing) {
+        found.push((Kind::FailedFence, Event::FailedFence { node: (*node).to_owned() }));
     }
 
-    /// Records a single fault, and queues what could go wrong in addition.
-    pub(super) fn add(
-        &mut self,
-        first: &Fault,
-        consequences: &[Consequence],
-        after: &SimulationResult,
-    ) {
-        self.known.insert(first.clone(), consequences.to_vec());
-        let failing = |operation: &'static str| {
-            let synapses = after.transitions.first().into_iter().flat_map(|first| &first.synapses);
-            let actions = synapses.map(|synapse| &synapse.action);
-            let own = actions
-                .filter(move |a| a.kind == ActionKind::Resource && &*a.operation == operation);
-            own.filter_map(move |action| {
-                let resource = action.resource.as_ref().filter(|r| &*r.class != "stonith")?;
-                let (id, node) = (resource.id.to_string(), action.on_node.as_ref()?.to_string());
-                Some(Fault::Recovery { first: Box::new(first.clone()), operation, id, node })
-            })
-        };
+    for fate in &outlook.fates {
+        let service = fate.service.to_owned();
+        let successor = fate.node.clone().filter(|_| fate.outcome.delay().is_some());
+        let failed_start =
+            successor.map(|node| Event::FailedStart { service: service.clone(), node });
+
         match first {
-            Fault::Lost(nodes) => {
-                if self.baseline.has_fencing() {
-                    self.queue(Kind::FailedFence, [Fault::Unfenced(nodes.clone())]);
-                }
-                self.queue(Kind::NodeAndResource, failing("start"));
-                let later = fault::failures(&after.view).into_iter();
-                let later =
-                    later.filter(|one| matches!(one, Fault::Failure { monitor: Some(_), .. }));
-                let both =
-                    later.map(|second| Fault::Both(Box::new(first.clone()), Box::new(second)));
-                self.queue(Kind::NodeAndResource, both);
+            Event::Loss(_) => {
+                found.extend(failed_start.map(|event| (Kind::NodeAndResource, event)))
             }
-            Fault::Failure { monitor: Some((own, _)), .. } => {
-                let is_own =
-                    |fault: &Fault| matches!(fault, Fault::Recovery { id, .. } if id == own);
-                self.queue(Kind::FailedStart, failing("start").find(is_own));
-                self.queue(Kind::FailedStop, failing("stop").find(is_own));
+            Event::Crash { service: own, node } if *own == service => {
+                found.extend(failed_start.map(|event| (Kind::FailedStart, event)));
+                if fate.outcome.cause().is_none_or(|cause| cause.need != Need::Monitor) {
+                    found.push((
+                        Kind::FailedStop,
+                        Event::FailedStop { service, node: node.clone() },
+                    ));
+                }
             }
             _ => {}
         }
     }
+    found
+}
 
-    fn queue(&mut self, kind: Kind, faults: impl IntoIterator<Item = Fault>) {
-        for fault in faults {
-            match self.queued.entry(kind).or_default() {
-                (queued, _) if queued.len() < self.limit => queued.push(fault),
-                (_, left_out) => *left_out += 1,
+/// Tries each of these cases, up to a limit for each kind.
+pub(super) fn run(trials: &Trials<'_>, cases: BTreeMap<Kind, Vec<Vec<Event>>>) -> Vec<Scenario> {
+    let view = trials.view();
+    let limit =
+        (EFFORT_MAX / (view.resources.len() * view.nodes.len()).max(1)).clamp(1, TRIALS_MAX);
+
+    let mut all = Vec::new();
+    for (kind, cases) in cases.into_iter().filter(|(_, cases)| !cases.is_empty()) {
+        let (tried, left_out) = (cases.len().min(limit), cases.len().saturating_sub(limit));
+        let mut scenario = Scenario { kind, tried, survived: 0, left_out, findings: Vec::new() };
+
+        for events in &cases[..tried] {
+            let (mut finding, _) = trials.ask(events);
+            scenario.survived += usize::from(finding.is_survived());
+            trials.omit_known(&events[0], &mut finding);
+            finding
+                .consequences
+                .retain(|one| one.outcome.is_outage() || one.outcome == Outcome::Fenced);
+            if finding.has_outage() {
+                scenario.findings.push(finding);
             }
         }
+        all.push(scenario);
     }
-
-    /// Removes the consequences that one of these single faults has too.
-    pub(super) fn beyond(&self, singles: &[Fault], all: Vec<Consequence>) -> Vec<Consequence> {
-        let known = singles.iter().filter_map(|fault| self.known.get(fault)).flatten();
-        new_consequences(all, &known.collect::<Vec<_>>())
-    }
-
-    pub(super) fn run(&self) -> anyhow::Result<Vec<Scenario>> {
-        let new = |kind, left_out| Scenario {
-            kind,
-            tried: 0,
-            survived: 0,
-            left_out,
-            findings: Vec::new(),
-        };
-        let sides = partitions::sides(&fault::members(self.baseline.view()));
-        let mut all = vec![new(Kind::Partition, sides.len().saturating_sub(self.limit))];
-        for side in sides.iter().take(self.limit) {
-            let finding = partitions::try_split(self.baseline, side);
-            self.count(&mut all[0], finding, &Fault::Lost(side.clone()));
-        }
-        for (kind, (faults, left_out)) in &self.queued {
-            let mut scenario = new(*kind, *left_out);
-            for fault in faults {
-                let consequences = self.baseline.try_fault(fault)?.consequences;
-                self.count(
-                    &mut scenario,
-                    Finding { fault: fault.to_string(), consequences },
-                    fault,
-                );
-            }
-            all.push(scenario);
-        }
-        all.retain(|scenario| scenario.tried > 0);
-        Ok(all)
-    }
-
-    fn count(&self, scenario: &mut Scenario, mut finding: Finding, fault: &Fault) {
-        // The simulation keeps the quorum after a fence, so add what the loss of that node causes.
-        let fenced = finding.consequences.iter().filter(|one| one.outcome == Outcome::Fenced);
-        let fenced: BTreeSet<_> =
-            fenced.flat_map(|one| Fault::Lost(one.names.clone()).parts()).collect();
-        for lost in fenced.iter().filter_map(|fault| self.known.get(fault)) {
-            let more =
-                new_consequences(lost.clone(), &finding.consequences.iter().collect::<Vec<_>>());
-            finding.consequences.extend(more);
-        }
-        let is_survived = |all: &[Consequence]| all.iter().all(|one| one.outcome.is_survived());
-        scenario.tried += 1;
-        scenario.survived += usize::from(is_survived(&finding.consequences));
-        finding.consequences = self.beyond(&fault.parts(), finding.consequences);
-        finding
-            .consequences
-            .retain(|one| !matches!(one.outcome, Outcome::Moved | Outcome::Restarted));
-        if !is_survived(&finding.consequences) {
-            scenario.findings.push(finding);
-        }
-    }
+    all
 }

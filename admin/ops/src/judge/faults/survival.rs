@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cib_xml::Doc;
-use crm_health::forecast::{Effort, Failure, Forecast, Kind, Outcome};
+use crm_health::forecast::{Effort, Event, Forecast, Kind, Outcome};
 use crm_health::{ClusterState, failover, services};
 use crm_readiness::Verdict;
 
@@ -67,7 +67,7 @@ fn describe(state: &ClusterState, name: &str, ids: &[String]) -> Vec<String> {
     let forecast = Forecast::new(state, Effort::QUICK);
     let mut lines = Vec::new();
     for node in view.nodes.iter().filter(|node| services::is_up(node)) {
-        let outlook = forecast.after(&Failure::new(Kind::SwitchedOff, [&*node.name]));
+        let outlook = forecast.after(&[Event::loss(Kind::SwitchedOff, [&*node.name])]);
 
         let mut verdicts: BTreeMap<&str, (Vec<&str>, String)> = BTreeMap::new();
         for fate in outlook.fates.iter().filter(|fate| ids.iter().any(|id| id == fate.service)) {

@@ -25,7 +25,7 @@ fn facts(cib: &Doc, missing: &[&str]) -> Facts {
 
 fn report(cib: Doc, missing: &[&str], durations: &Durations) -> Report {
     let facts = facts(&cib, missing);
-    try_all(&Idle::new(cib, &facts).unwrap(), durations.clone(), true, &mut |_| ()).unwrap()
+    try_all(&Idle::new(cib, &facts).unwrap(), durations.clone(), true, &mut |_| ())
 }
 
 /// Checks that the report has these texts, and returns whether it is good.

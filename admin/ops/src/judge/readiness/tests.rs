@@ -76,8 +76,8 @@ pub(crate) fn checked(cib: &Doc, missing: &[&str]) -> Results {
                 found.map_or(Verdict::Passed, |text| Verdict::Failed(format!("no {text}"))),
             )
         });
-        let starts = Some(Default::default());
-        NodeResults { verdicts: verdicts.collect(), starts, ..NodeResults::default() }
+        let records = Some(Default::default());
+        NodeResults { verdicts: verdicts.collect(), records, ..NodeResults::default() }
     };
     view.nodes.iter().map(|node| (node.name.to_string(), of_node(&node.name))).collect()
 }

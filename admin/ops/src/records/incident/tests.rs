@@ -47,7 +47,7 @@ fn incidents(script: &str) -> Vec<Incident> {
             }
             ["drill", node] => Kind::FenceBegun {
                 node: node.into(),
-                client: Some(crm_procedures::kinds::drill::client()),
+                client: Some(crm_procedures::kinds::fence_drill::client()),
                 active: active(node),
             },
             [how @ ("fenced" | "unfenced"), node] => Kind::FenceEnded {

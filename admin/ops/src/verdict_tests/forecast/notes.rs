@@ -4,6 +4,7 @@ use admin_base::simulation::Event;
 use crm_health::forecast::table::{Basis, Table, Verdict};
 use crm_health::forecast::{Effort, Forecast, Kind, Need};
 use crm_health::status::Status;
+use crm_readiness::{Finding, Record};
 use crm_service::{Code, Problem};
 
 use super::{after, pair, pair_of, table};
@@ -90,9 +91,9 @@ fn doubt_passes_on_to_dependent_services() {
 }
 
 #[test]
-fn a_recovery_is_proven_only_if_all_that_it_needs_has_started_there() {
+fn a_recovery_is_proven_only_if_all_that_it_needs_has_served_there() {
     let entries = format!("{}order o db then app", on_n1(&["db", "app", "mail"]));
-    let started = |ids: &[&str]| {
+    let started = |ids: &[&str], finding: Finding| {
         let state = with_pdu(&entries, &[]);
         let mut starts = std::collections::BTreeMap::new();
         for (at_ms, id) in (1..).zip(ids) {
@@ -100,28 +101,30 @@ fn a_recovery_is_proven_only_if_all_that_it_needs_has_started_there() {
             let definition = crm_health::failover::definition(&state.view, ix, 1);
             starts.insert(
                 (*id).to_owned(),
-                crm_readiness::Start { definition, at_ms, failure: None },
+                Record { definition, at_ms, finding: finding.clone(), is_on_probation: false },
             );
         }
         data(&changed(state, |facts| {
-            facts.checks.as_mut().unwrap().get_mut("n2").unwrap().starts =
+            facts.checks.as_mut().unwrap().get_mut("n2").unwrap().records =
                 Some([("n2".to_owned(), starts)].into());
         }))
     };
 
-    let table = started(&["app", "mail"]);
+    let table = started(&["app", "mail"], Finding::Served);
     assert_eq!(table.columns[0].services, ["db", "app"], "{table}");
     let cells = Vec::from_iter(table.rows[0].cells.iter().map(|cell| (&*cell.text, cell.evidence)));
     assert_eq!(
         cells,
-        [
-            ("recovered, expected", Some(Basis::Checked)),
-            ("recovered, proven", Some(Basis::Started))
-        ]
+        [("recovered, expected", Some(Basis::Checked)), ("recovered, proven", Some(Basis::Served))]
     );
     assert!(table.causes.is_empty() && table.remarks().len() == 1, "{table}");
 
-    let table = started(&["db", "app", "mail"]);
+    let all = ["db", "app", "mail"];
+    for (finding, text) in [(Finding::Started, "expected"), (Finding::Ran, "has run")] {
+        assert_eq!(started(&all, finding).rows[0].cells[0].text, format!("recovered, {text}"));
+    }
+
+    let table = started(&all, Finding::Served);
     assert_eq!((table.columns.len(), table.rows[0].cells[0].started_ms), (1, Some(1)), "{table}");
     assert!(table.remarks().is_empty(), "{table}");
 }
@@ -233,7 +236,7 @@ fn a_standby_that_its_agent_refuses_is_not_promoted() {
     };
     assert_eq!(outcome("-INFINITY"), ("down", Some(Need::Score)));
     assert_eq!(outcome("-1"), ("unknown", Some(Need::Score)));
-    assert_eq!(outcome("5"), ("recovered", None));
+    assert_eq!(outcome("5"), ("unknown", Some(Need::Replication)));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crm_api::prospects::{Prospects, Throttle};
 use crm_fencer::prospect::Prospect;
 use crm_fencer::{Configuration, Ready};
-use crm_health::forecast::{Delay, Durations, Effort, Failure, Forecast, Kind, Need};
+use crm_health::forecast::{Delay, Durations, Effort, Event, Forecast, Kind, Need};
 
 use super::{after, pair_of, table};
 use crate::judge::readiness::tests::cluster;
@@ -40,7 +40,7 @@ fn fenced_by(levels: &[(&str, &str, &str)], entries: &str) -> ClusterState {
 
 fn fencing(levels: &[(&str, &str, &str)], kind: Kind) -> Delay {
     let state = fenced_by(levels, &format!("{WEB}{ON_N1}"));
-    let outlook = Forecast::new(&state, Effort::QUICK).after(&Failure::new(kind, ["n1"]));
+    let outlook = Forecast::new(&state, Effort::QUICK).after(&[Event::loss(kind, ["n1"])]);
     outlook.outcome_of("web").unwrap().delay().unwrap()
 }
 
@@ -129,7 +129,7 @@ fn last_start((start_s, monitor_s): (u64, u64), node_limit: Option<u32>, options
     let mut forecast = Forecast::new(&state, Effort::QUICK);
     forecast.set_durations(durations);
 
-    let fates = forecast.after(&Failure::new(Kind::SwitchedOff, ["n1"])).fates;
+    let fates = forecast.after(&[Event::loss(Kind::SwitchedOff, ["n1"])]).fates;
     fates.iter().map(|fate| fate.outcome.delay().unwrap().operations.as_secs()).max().unwrap()
 }
 

@@ -6,7 +6,7 @@ use cib_model::redaction;
 use cib_xml::Node;
 use common_text::command;
 use crm_health::failover::promotion;
-use crm_health::forecast::{Effort, Failure, Forecast, Kind, Need, Outcome};
+use crm_health::forecast::{Effort, Event, Forecast, Kind, Need, Outcome};
 use crm_service::{Problem, Service};
 use database_replication::{Backlog, Durability, OUTSIDE, Record, Report, State, election, list};
 use database_workload::database::Database;
@@ -297,7 +297,7 @@ fn outlook(snapshot: &Snapshot) -> (bool, String) {
     };
 
     let forecast = Forecast::new(cluster, Effort::THOROUGH);
-    let after = |kind| forecast.after(&Failure::new(kind, [primary])).outcome_of(id).cloned();
+    let after = |kind| forecast.after(&[Event::loss(kind, [primary])]).outcome_of(id).cloned();
     let switched_off = after(Kind::SwitchedOff);
     let (is_recovered, mut text) = describe(snapshot, service, record, switched_off.as_ref());
 

@@ -38,7 +38,8 @@ impl Past {
     fn add_defect(&mut self) {
         let service = self.pick(&SERVICES);
         let node = self.pick(&self.nodes());
-        let defect = self.pick(&[Defect::Detectable, Defect::Hidden, Defect::Hit]);
+        let dies = Defect::Dies { started_at: None, has_died: false };
+        let defect = self.pick(&[Defect::Detectable, Defect::Hidden, Defect::Hit, dies]);
         let key = (service.to_owned(), node);
 
         // Nothing can show that an earlier success has become worthless.
@@ -52,29 +53,45 @@ impl Past {
 
         self.world.trace(|| format!("{service} cannot start on node {node}: {defect:?}"));
         self.world.checker.fault();
+        if defect == dies {
+            self.world.faults.defects.insert(key.clone(), dies);
+            self.try_and_clean_up(service, node, &[("INFINITY", 15_000), ("-INFINITY", 3000)]);
+
+            let has_died = matches!(
+                self.world.faults.defects.remove(&key),
+                Some(Defect::Dies { has_died: true, .. })
+            );
+            if has_died && !self.world.checker.is_active(service, node) {
+                self.world.faults.defects.insert(key, Defect::Hit);
+            }
+            return;
+        }
         if defect != Defect::Hit {
             self.world.faults.defects.insert(key, defect);
             return;
         }
 
         self.world.faults.defects.insert(key.clone(), Defect::Hidden);
-        self.try_and_clean_up(service, node);
+        self.try_and_clean_up(service, node, &[("INFINITY", 3000)]);
         // The start is not tried on a node in standby, for example.
         if self.world.faults.defects[&key] == Defect::Hidden {
             self.world.faults.defects.remove(&key);
         }
     }
 
-    /// Moves a service to a node, and then erases from the CIB what has happened there.
-    fn try_and_clean_up(&mut self, service: &str, node: NodeId) {
-        let name = &self.world.names[&node];
-        let location =
-            format!("<rsc_location id='try' rsc='{service}' node='{name}' score='INFINITY'/>");
-        self.send(
-            NodeId(1),
-            scenario::modify("constraints", format!("<constraints>{location}</constraints>")),
-        );
-        self.world.spend(3000, 3000);
+    /// Gives a service each of these scores on a node for some milliseconds, and then erases from the CIB what has
+    /// happened there.
+    fn try_and_clean_up(&mut self, service: &str, node: NodeId, scores: &[(&str, u64)]) {
+        for (score, time_ms) in scores {
+            let name = &self.world.names[&node];
+            let location =
+                format!("<rsc_location id='try' rsc='{service}' node='{name}' score='{score}'/>");
+            self.send(
+                NodeId(1),
+                scenario::modify("constraints", format!("<constraints>{location}</constraints>")),
+            );
+            self.world.spend(*time_ms, *time_ms);
+        }
 
         let target = Target::Section("constraints".to_owned());
         let operation =
@@ -115,7 +132,7 @@ impl Past {
         let has_started = self
             .target_of(fate)
             .is_some_and(|key| self.world.checker.start_counts.contains_key(&key));
-        if matches!(fate.evidence, Some(Evidence::Started { .. }))
+        if fate.evidence.and_then(Evidence::at_ms).is_some()
             && (!has_started || needs_hidden_defect)
         {
             self.violate(format!("invariant 21: {fate:?} is not proven"));

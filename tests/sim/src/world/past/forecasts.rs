@@ -12,7 +12,7 @@ use common_disks::{Condition, Disk, Sbd};
 use crm_fencer::Ready;
 use crm_graph::FENCE_RECALLED;
 use crm_health::ClusterState;
-use crm_health::forecast::{Effort, Failure, Forecast, Kind, Outcome};
+use crm_health::forecast::{self, Effort, Forecast, Kind, Outcome};
 use fence_agents_sbd::Timeouts;
 use membership_base::NodeId;
 use membership_qdevice::wire::TieBreaker;
@@ -76,6 +76,7 @@ static UNKNOWN: AtomicU64 = AtomicU64::new(0);
 static WITH_OUTAGE: AtomicU64 = AtomicU64::new(0);
 static WITH_DEFECT: AtomicU64 = AtomicU64::new(0);
 static SPLITS: AtomicU64 = AtomicU64::new(0);
+static CRASHES: AtomicU64 = AtomicU64::new(0);
 
 /// The comparisons of all runs in this process.
 pub struct Tally {
@@ -88,6 +89,7 @@ pub struct Tally {
     pub with_defect: u64,
     /// Those in which both sides of a split reached the witness.
     pub splits: u64,
+    pub crashes: u64,
 }
 
 impl Tally {
@@ -98,6 +100,7 @@ impl Tally {
             with_outage: WITH_OUTAGE.load(Ordering::Relaxed),
             with_defect: WITH_DEFECT.load(Ordering::Relaxed),
             splits: SPLITS.load(Ordering::Relaxed),
+            crashes: CRASHES.load(Ordering::Relaxed),
         }
     }
 
@@ -109,11 +112,11 @@ impl Tally {
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Tally { compared, unknown, with_outage, with_defect, splits } = self;
+        let Tally { compared, unknown, with_outage, with_defect, splits, crashes } = self;
         write!(
             f,
             "{compared} forecasts compared: {with_outage} with a lasting outage, {with_defect} with a node on which \
-             a service cannot start, {splits} splits before a witness, {unknown} unknown"
+             a service cannot start, {splits} splits before a witness, {crashes} crashes, {unknown} unknown"
         )
     }
 }
@@ -161,9 +164,15 @@ pub fn forecasts(scenario: &Scenario) -> Report {
         }
         if let Some(cluster) = past.settle() {
             let is_split = has_witness && !is_recorded && past.is_whole() && past.rng.chance(400);
-            let (kind, nodes) =
-                if is_split { past.draw_split() } else { past.draw_failure(&cluster) };
-            past.compare(&cluster, kind, &nodes);
+            if is_split {
+                let (kind, nodes) = past.draw_split();
+                past.compare(&cluster, kind, &nodes);
+            } else if !is_recorded && past.is_whole() && past.rng.chance(150) {
+                past.compare_crash(&cluster);
+            } else {
+                let (kind, nodes) = past.draw_failure(&cluster);
+                past.compare(&cluster, kind, &nodes);
+            }
         }
         if past.has_failed() {
             break;
@@ -181,6 +190,11 @@ impl Past {
         let agent = if self.world.workload.has_disks() { "fence_sbd" } else { "fence_sim" };
         self.load(|xml| {
             xml.replace("name=\"allow-migrate\"", "name=\"description\"")
+                // Nothing is promised about an agent that may replicate data.
+                .replace(
+                    "id=\"pg\" class=\"ocf\" provider=\"sim\" type=\"Any\"",
+                    "id=\"pg\" class=\"ocf\" provider=\"sim\" type=\"Stateful\"",
+                )
                 .replace("\"fence_sim\"", &format!("\"{agent}\""))
                 .replace("name=\"fencing-verify-interval\"", "name=\"comment\"")
                 .replace("name=\"no-quorum-policy\"", "name=\"remark\"")
@@ -271,7 +285,7 @@ impl Past {
 
         let forecast = Forecast::new(cluster, Effort::UNLIMITED);
         for (_, name, _) in cluster.info.nodes.iter().filter(|(.., is_member)| *is_member) {
-            let outlook = forecast.after(&Failure::new(Kind::SwitchedOff, [name]));
+            let outlook = forecast.after(&[forecast::Event::loss(Kind::SwitchedOff, [name])]);
             if outlook.fates.iter().any(|fate| matches!(fate.outcome, Outcome::Recovered(_))) {
                 self.violate(
                     "invariant 18: a recovery is promised during a recalled fence".to_owned(),
@@ -441,8 +455,31 @@ impl Past {
     }
 
     pub(super) fn compare(&mut self, cluster: &ClusterState, kind: Kind, nodes: &[NodeId]) {
-        let failure = Failure::new(kind, nodes.iter().map(|node| &self.world.names[node]));
-        let outlook = Forecast::new(cluster, Effort::UNLIMITED).after(&failure);
+        let failure = forecast::Event::loss(kind, nodes.iter().map(|node| &self.world.names[node]));
+        self.compare_event(cluster, &failure, |past| past.inject(kind, nodes));
+    }
+
+    fn compare_crash(&mut self, cluster: &ClusterState) {
+        let service = self.pick(&super::SERVICES);
+        let [host] = self.world.checker.active(service)[..] else { return };
+
+        let node = self.world.names[&host].clone();
+        let crash = forecast::Event::Crash { service: service.to_owned(), node };
+        self.compare_event(cluster, &crash, |past| past.world.step_of(&format!("{service} dies")));
+    }
+
+    fn compare_event(
+        &mut self,
+        cluster: &ClusterState,
+        failure: &forecast::Event,
+        inject: impl FnOnce(&mut Past),
+    ) {
+        if let Some(difference) = super::views::difference(cluster) {
+            self.violate(format!("two views of the forecast differ: {difference}"));
+        }
+
+        let outlook =
+            Forecast::new(cluster, Effort::UNLIMITED).after(std::slice::from_ref(failure));
         self.world.trace(|| format!("forecast for {failure:?}: {:#?}", outlook.fates));
 
         // What runs in another partition, or has died unmonitored, is not the forecast's to know.
@@ -482,12 +519,17 @@ impl Past {
             return;
         }
 
-        self.inject(kind, nodes);
-        let observed = self.observe(&Vec::from_iter(expected.keys().copied()), !nodes.is_empty());
+        let loss = match failure {
+            forecast::Event::Loss(loss) => Some(loss),
+            _ => None,
+        };
+        inject(self);
+        let loses_nodes = loss.is_some_and(|loss| !loss.nodes.is_empty());
+        let observed = self.observe(&Vec::from_iter(expected.keys().copied()), loses_nodes);
         let has_failing_user =
             self.world.workload.has_disks() && !self.world.faults.dead_bmcs.is_empty();
         for (service, outcome) in &expected {
-            if !agrees(outcome, observed[service], has_failing_user) {
+            if !agrees(outcome, observed[service], has_failing_user, loss.is_none()) {
                 self.violate(format!(
                     "invariant 18: after {failure:?}, {service} has {:?}, but the forecast was {outcome:?}",
                     observed[service]
@@ -503,7 +545,9 @@ impl Past {
         UNKNOWN.fetch_add(is_unknown.into(), Ordering::Relaxed);
         WITH_OUTAGE.fetch_add(has_outage.into(), Ordering::Relaxed);
         WITH_DEFECT.fetch_add((!self.world.faults.defects.is_empty()).into(), Ordering::Relaxed);
-        SPLITS.fetch_add((kind == Kind::Split).into(), Ordering::Relaxed);
+        SPLITS
+            .fetch_add(loss.is_some_and(|loss| loss.kind == Kind::Split).into(), Ordering::Relaxed);
+        CRASHES.fetch_add(loss.is_none().into(), Ordering::Relaxed);
     }
 
     /// Follows the agents from the failure on, until nothing more can happen.
@@ -589,14 +633,18 @@ impl Past {
 }
 
 /// A member that tries a fence without its disks delays it for an unknown time. The forecast must then say "or more".
-fn agrees(forecast: &Outcome, observed: Observed, has_failing_user: bool) -> bool {
+/// A monitor finds a crash at any moment of its interval.
+fn agrees(forecast: &Outcome, observed: Observed, has_failing_user: bool, is_crash: bool) -> bool {
     match (forecast, observed) {
         (Outcome::Unknown(_), _)
         | (Outcome::StaysUp, Observed::StayedUp)
         | (Outcome::StaysDown(_), Observed::StayedDown) => true,
         (Outcome::Recovered(delay), Observed::Recovered(time)) => {
             let may_be_later = has_failing_user && delay.is_minimum;
-            delay.total().abs_diff(time) <= TOLERANCE || (may_be_later && time > delay.total())
+            let may_be_sooner = is_crash && delay.is_maximum;
+            delay.total().abs_diff(time) <= TOLERANCE
+                || (may_be_later && time > delay.total())
+                || (may_be_sooner && time < delay.total())
         }
         _ => false,
     }

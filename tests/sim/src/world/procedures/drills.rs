@@ -8,11 +8,11 @@ use crm_api::{ProcedureOrder, Request};
 use crm_health::ClusterState;
 use crm_health::drill::Scope;
 use crm_procedures::kinds::Work;
-use crm_procedures::kinds::failover_drill::report::{Report as DrillReport, Verdict};
-use crm_procedures::kinds::failover_drill::{Event, Method, Probe};
+use crm_procedures::kinds::drill::report::{Report as DrillReport, Verdict};
+use crm_procedures::kinds::drill::{Event, Method, Probe};
 use crm_procedures::{Intent, orders};
 use membership_base::NodeId;
-use workloads_list::FailoverDrill;
+use workloads_list::Drill;
 
 use super::{END_WITHIN_MS, Trial};
 use crate::world::resources::PROMOTED;
@@ -164,8 +164,7 @@ impl Trial {
         }
 
         let steps = plan.events.len();
-        let intent =
-            Intent { work: Work::new(FailoverDrill::new(plan)), is_forced: false, max_wait_s: 0 };
+        let intent = Intent { work: Work::new(Drill::new(plan)), is_forced: false, max_wait_s: 0 };
         self.ask(at, Request::OrderProcedure(orders::begin(&intent)));
         self.run_for(300);
         Some(steps)

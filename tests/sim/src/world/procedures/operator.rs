@@ -5,7 +5,7 @@ use crm_api::{ProcedureOrder, Request};
 use crm_attributes::Update;
 use crm_procedures::claims::Claims;
 use crm_procedures::guard::Disruption;
-use crm_procedures::kinds::{Drill, Restart, Restore, Work};
+use crm_procedures::kinds::{FenceDrill, Restart, Restore, Work};
 use crm_procedures::reboot::{self, Phase, Reboot, Step};
 use crm_procedures::{Facts, Intent, State, edit, orders, registry};
 use database_workload::{Adoption, DatabaseRestore, Selection, Settings, Switchover};
@@ -25,7 +25,7 @@ pub(super) enum Task {
     RollingRestart,
     Update(&'static str),
     Reboot(NodeId),
-    Drill(NodeId),
+    FenceDrill(NodeId),
     Switchover(NodeId),
     Set(&'static str),
     RestartServers,
@@ -75,7 +75,7 @@ impl Trial {
             3 | 4 => Task::RollingRestart,
             5 => Task::Update(self.pick(&["at=1", "at=unstartable"])),
             6 | 7 => Task::Reboot(node),
-            8 | 9 => Task::Drill(node),
+            8 | 9 => Task::FenceDrill(node),
             10..=12 => Task::Switchover(node),
             13 | 14 => Task::RestartServers,
             15..=17 => Task::RestoreDatabase(node, self.pick(&["true", "true", FATAL])),
@@ -95,7 +95,7 @@ impl Trial {
             Task::RollingRestart => {
                 Work::new(Restart::new(&format!("{}-clone", self.clone), true, TIMEOUT_S))
             }
-            Task::Drill(node) => Work::new(Drill::new(name(node), TIMEOUT_S)),
+            Task::FenceDrill(node) => Work::new(FenceDrill::new(name(node), TIMEOUT_S)),
             Task::Switchover(node) => Work::new(Switchover::new("pg", name(node))),
             Task::Set(value) => {
                 let settings = vec![("buffers".to_owned(), Some(value.to_owned()))];

@@ -5,13 +5,15 @@ use std::fmt;
 use cib_xml::Doc;
 use common_text::format::duration;
 use common_text::single_line;
-use crm_procedures::kinds::failover_drill::Event;
-use crm_procedures::kinds::failover_drill::report::{self as stored, ClientResult, StepResult};
+use crm_health::failover::Survey;
+use crm_procedures::kinds::drill::Event;
+use crm_procedures::kinds::drill::report::{self as stored, ClientResult, StepResult};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::Cluster;
 use crate::records::incident::{self, Incident};
+use crate::state::status::view_of;
 
 /// A forecast may be off by this much: see the simulator's comparison.
 const TOLERANCE_MS: u64 = 2000;
@@ -34,7 +36,7 @@ pub struct Report {
     pub began_s: i64,
     pub took_ms: u64,
     pub steps: Vec<Step>,
-    /// What it has left out, and what it could not put back.
+    /// What it has left out or could not put back, and the earlier failures that still stand.
     pub remarks: Vec<String>,
     /// The changes since then that it has not tested.
     pub outdated_by: Vec<String>,
@@ -123,7 +125,14 @@ pub fn last(cluster: &mut Cluster) -> anyhow::Result<Option<Report>> {
     let has_culprit = stored.steps.iter().any(|step| step.culprit.is_some());
     let incidents =
         if has_culprit { incident::list(cluster).unwrap_or_default() } else { Vec::new() };
-    Ok(Some(Report::of(&stored, &cib, &incidents)))
+    let mut report = Report::of(&stored, &cib, &incidents);
+
+    if report.verdict == Verdict::Passed {
+        let results = cluster.failover_checks()?.unwrap_or_default();
+        let earlier = Survey::new(&view_of(cib), &results).standing_failures().into_iter();
+        report.remarks.extend(earlier.map(|failure| format!("Not yet cleared: {failure}.")));
+    }
+    Ok(Some(report))
 }
 
 /// As [`last`], without the logs.

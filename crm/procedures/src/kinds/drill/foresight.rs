@@ -3,7 +3,8 @@
 use super::pins;
 use super::plan::{Event, Obstacle, Plan};
 use crate::edit;
-use crate::guard::{Disruption, Expectation, Interruption, Loss, Scenario};
+use crate::event::{self, Kind};
+use crate::guard::{Disruption, Expectation, Interruption};
 use crate::kinds::NEVER;
 use crate::observation::Observation;
 use crate::pause::Pause;
@@ -16,23 +17,19 @@ pub fn expectation(
     event: &Event,
 ) -> Result<Expectation, String> {
     let node = event.node().to_owned();
-    let scenario = match event {
+    let supposed = match event {
         Event::Move { service, to } => {
             let unit = plan.unit(service).ok_or_else(|| format!("{service} is not known"))?;
-            Scenario::Change(pins::moving(plan, seen, unit, to))
+            event::Event::Change(pins::moving(plan, seen, unit, to))
         }
-        Event::Kill { resource, .. } => Scenario::Crash { resource: resource.clone(), node },
-        Event::FenceTest { .. } | Event::WatchdogTest { .. } => {
-            Scenario::Change(edit::standby(&seen.facts.cib, &node, true))
-        }
-        Event::PowerOff { .. } => Scenario::Loss { node, loss: Loss::SwitchedOff },
-        Event::CutOff { .. } | Event::PullCables { .. } => {
-            Scenario::Loss { node, loss: Loss::CutOff }
-        }
-        Event::PullCords { .. } => Scenario::Loss { node, loss: Loss::LostPower },
+        Event::Kill { name, .. } => event::Event::Crash { service: name.clone(), node },
+        Event::FenceTest { .. } | Event::WatchdogTest { .. } => event::Event::Drain { node },
+        Event::PowerOff { .. } => event::Event::loss(Kind::SwitchedOff, [node]),
+        Event::CutOff { .. } | Event::PullCables { .. } => event::Event::loss(Kind::CutOff, [node]),
+        Event::PullCords { .. } => event::Event::loss(Kind::LostPower, [node]),
     };
 
-    let mut expectation = seen.guard.expectation(&scenario)?;
+    let mut expectation = seen.guard.expectation(supposed)?;
     if matches!(event, Event::FenceTest { .. } | Event::WatchdogTest { .. }) {
         expectation.lost.insert(event.node().to_owned());
     }

@@ -5,12 +5,12 @@ use cib_store::Operation;
 use crm_api::Request;
 use crm_fencer::{Configuration, Device, MISWIRED_ATTRIBUTE, REFUSED_ATTRIBUTE, State};
 
-use super::{Drill, DrillResult, Phase};
+use super::{DrillResult, FenceDrill, Phase};
 use crate::edit::{self, NOTHING};
 use crate::observation::Observation;
 use crate::step::{Action, Age, Cause, Failure, Step};
 
-impl Drill {
+impl FenceDrill {
     /// Another node that has gone down before the fence was confirmed, while the node itself is still a member. After a
     /// confirmation, the node would report that it has outlived the fence.
     pub(in crate::kinds) fn wrong_victim(&self, seen: &Observation<'_>) -> Option<&String> {

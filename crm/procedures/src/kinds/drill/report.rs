@@ -36,8 +36,9 @@ pub struct Report {
     pub subjects: Vec<Subject>,
     /// The cluster nodes at that time.
     pub nodes: BTreeSet<String>,
-    /// Each primitive or bundle with a node on which it has started without serving its clients. An entry is kept until a
-    /// later drill has moved the service there.
+    /// Only from release 0.6.0: each primitive or bundle with a node on which it has not served its clients. The nodes
+    /// take these over into their records of evidence.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unserved: BTreeSet<(String, String)>,
 }
 

@@ -2,18 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cib_model::drill_client::STEADY;
+use cib_model::crash_loop::PROBATION;
 use common_text::command;
 use crm_api::Request;
 use crm_api::drill::{CUT_MAX_S, Fault, Order};
 use crm_fencer::State;
 
 use super::clients::{self, FIRST_ANSWERS_S, Round};
+use super::evidence::{MONITOR_INTERVAL_MAX, MONITOR_MARGIN};
 use super::plan::{Event, Method, Unit};
-use super::report::{self, ClientResult, Forecast, Report, StepResult, Subject, Verdict};
-use super::{Before, Course, FailoverDrill, Part, Phase, Switch, foresight, pins};
+use super::report::{self, ClientResult, Forecast, StepResult, Subject, Verdict};
+use super::{Before, Course, Drill, Part, Phase, Switch, foresight, pins};
 use crate::guard::Expectation;
-use crate::kinds::{Drill, drill};
+use crate::kinds::{FenceDrill, fence_drill};
 use crate::observation::{FailedOperation, Observation};
 use crate::step::{Action, Age, Cause, Failure, Step};
 
@@ -38,7 +39,7 @@ fn failed(reason: impl Into<String>) -> Failure {
     Cause::Failed.because(reason)
 }
 
-impl<S: Switch> FailoverDrill<S> {
+impl<S: Switch> Drill<S> {
     pub(super) fn advance(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
         match self.phase {
             Phase::New => return Ok(self.begin(seen)),
@@ -58,7 +59,7 @@ impl<S: Switch> FailoverDrill<S> {
             Phase::StartingClients => self.cause(seen, &course.event),
             Phase::Noticing => self.await_notice(seen, &course),
             Phase::Recovering => self.await_recovery(seen, age, &course),
-            Phase::Measuring => self.await_measurements(seen, age),
+            Phase::Measuring => self.await_measurements(seen, age, &course),
             _ => self.await_redundancy(seen, age, &course),
         }
     }
@@ -79,9 +80,6 @@ impl<S: Switch> FailoverDrill<S> {
         self.report.took_ms = 0;
         self.report.remarks.clone_from(&self.plan.remarks);
         self.report.nodes = report::cluster_nodes(&seen.facts.cib);
-        if let Some(earlier) = Report::read(&seen.facts.cib) {
-            self.report.unserved = earlier.unserved;
-        }
 
         self.round = Some(self.single_round(seen, 0..self.plan.probes.len()));
         self.phase = Phase::TryingClients;
@@ -356,16 +354,16 @@ impl<S: Switch> FailoverDrill<S> {
                 Action::new(format!("Killing {name} on {node}")).request(Request::Drill(order))
             }
             Event::FenceTest { .. } => {
-                self.part = Some(Part::Fence(Box::new(Drill::new(node, self.plan.timeout_s))));
+                self.part = Some(Part::Fence(Box::new(FenceDrill::new(node, self.plan.timeout_s))));
                 Action::new(format!("Testing the fence devices of {node}"))
             }
             Event::WatchdogTest { .. } => {
                 self.part =
-                    Some(Part::Fence(Box::new(Drill::of_watchdog(node, self.plan.timeout_s))));
+                    Some(Part::Fence(Box::new(FenceDrill::of_watchdog(node, self.plan.timeout_s))));
                 Action::new(format!("Testing the watchdog of {node}"))
             }
             Event::PowerOff { .. } => Action::new(format!("Powering {node} off and on"))
-                .request(drill::fence_request(node)),
+                .request(fence_drill::fence_request(node)),
             Event::CutOff { .. } => {
                 let seconds = (forecast.downtime_ms / 1000 + CUT_MARGIN_S).min(CUT_MAX_S);
                 let order = Order::Cause { node: node.to_owned(), fault: Fault::Cut { seconds } };
@@ -530,16 +528,25 @@ impl<S: Switch> FailoverDrill<S> {
         Action::new("The agents report that all services run").into()
     }
 
-    fn await_measurements(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
+    fn await_measurements(
+        &mut self,
+        seen: &Observation<'_>,
+        age: Age,
+        course: &Course,
+    ) -> Result<Step, Failure> {
         self.ensure_clients_run(seen)?;
 
-        // Even without a client, a service gets the time to die of what its start has not noticed.
+        if course.awaits_monitor(seen, age.elapsed) {
+            let limit = PROBATION + MONITOR_INTERVAL_MAX + 2 * MONITOR_MARGIN;
+            return Ok(Step::wait(limit.as_secs(), "no monitor has run"));
+        }
         if let Some(round) = &mut self.round
-            && (!round.has_ended(seen) || age.elapsed < STEADY)
+            && !round.has_ended(seen)
         {
             return Ok(Step::wait(round.finish(GRACE_S), "the clients did not report"));
         }
 
+        self.remark_on_unmonitored(seen, course);
         self.record_measurements(seen);
         let clients = self.result().map(|result| result.clients.clone()).unwrap_or_default();
         if let Some(complaint) = clients.iter().find_map(|client| self.complaint(seen, client)) {

@@ -1,4 +1,4 @@
-//! Keeps this node's [records of starts](crm_readiness::Starts) in the state directory.
+//! Keeps this node's [records of evidence](crm_readiness::Records) in the state directory.
 //!
 //! The records are evidence, not configuration: without the file, a recovery is shown as expected instead of proven.
 
@@ -7,54 +7,56 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use common_fs::durable::{self, Access};
-use crm_readiness::Starts;
+use crm_readiness::{Records, Starts};
 use crm_runner::fs::read_record;
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
 #[derive(Serialize, Deserialize)]
-struct Record {
+struct Stored {
+    /// All that release 0.6.0 has written, or reads after a downgrade.
     starts: Starts,
+    records: Option<Records>,
 }
 
 /// What the writing thread has yet to do.
 #[derive(Default)]
 struct Pending {
     /// The newest records, unless they have been taken for writing.
-    starts: Option<Starts>,
+    records: Option<Records>,
     /// At most one thread writes, so a hung disk holds only one.
     is_writing: bool,
 }
 
-pub(crate) struct StartsFile {
+pub(crate) struct EvidenceFile {
     path: PathBuf,
     pending: Arc<Mutex<Pending>>,
 }
 
-impl StartsFile {
+impl EvidenceFile {
     /// Also returns the stored records.
-    pub(crate) fn open(state_dir: &Path) -> (StartsFile, Starts) {
+    pub(crate) fn open(state_dir: &Path) -> (EvidenceFile, Records) {
         let path = state_dir.join("systole/starts.json");
-        let read = || -> io::Result<Record> { Ok(serde_json::from_slice(&read_record(&path)?)?) };
-        let starts = match read() {
-            Ok(record) => record.starts,
-            Err(error) if error.kind() == ErrorKind::NotFound => Starts::new(),
+        let read = || -> io::Result<Stored> { Ok(serde_json::from_slice(&read_record(&path)?)?) };
+        let records = match read() {
+            Ok(Stored { starts, records }) => records.unwrap_or_else(|| starts.into()),
+            Err(error) if error.kind() == ErrorKind::NotFound => Records::new(),
             Err(error) => {
                 warn!(
-                    "ignoring {}: {error}; no resource counts as proven on this node until it has started here again",
+                    "ignoring {}: {error}; no resource counts as proven on this node until a drill has moved it here",
                     path.display()
                 );
-                Starts::new()
+                Records::new()
             }
         };
-        (StartsFile { path, pending: Arc::default() }, starts)
+        (EvidenceFile { path, pending: Arc::default() }, records)
     }
 
     /// Replaces the file in the background.
-    pub(crate) fn keep(&self, starts: Starts) {
+    pub(crate) fn keep(&self, records: Records) {
         let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
-        pending.starts = Some(starts);
+        pending.records = Some(records);
         if std::mem::replace(&mut pending.is_writing, true) {
             return;
         }
@@ -62,8 +64,8 @@ impl StartsFile {
         let path = self.path.clone();
         let shared = Arc::clone(&self.pending);
         spawn_blocking(move || {
-            while let Some(starts) = take_next(&shared) {
-                if let Err(error) = write(&path, starts) {
+            while let Some(records) = take_next(&shared) {
+                if let Err(error) = write(&path, records) {
                     warn!(
                         "cannot write {}: {error}; after a restart, 'systole check' would not know the latest \
                          starts on this node",
@@ -75,12 +77,13 @@ impl StartsFile {
     }
 }
 
-fn take_next(pending: &Mutex<Pending>) -> Option<Starts> {
+fn take_next(pending: &Mutex<Pending>) -> Option<Records> {
     let mut pending = pending.lock().unwrap_or_else(PoisonError::into_inner);
-    pending.is_writing = pending.starts.is_some();
-    pending.starts.take()
+    pending.is_writing = pending.records.is_some();
+    pending.records.take()
 }
 
-fn write(path: &Path, starts: Starts) -> io::Result<()> {
-    durable::replace(path, serde_json::to_vec(&Record { starts })?, Access::PRIVATE)
+fn write(path: &Path, records: Records) -> io::Result<()> {
+    let stored = Stored { starts: Starts::from(&records), records: Some(records) };
+    durable::replace(path, serde_json::to_vec(&stored)?, Access::PRIVATE)
 }

@@ -3,7 +3,7 @@
 use cib_store::Operation;
 use serde::{Deserialize, Serialize};
 
-use super::{Drill, DrillResult, FAILED_WATCHDOG, Phase, WATCHDOG_ATTRIBUTE};
+use super::{DrillResult, FAILED_WATCHDOG, FenceDrill, Phase, WATCHDOG_ATTRIBUTE};
 use crate::edit::{self, NOTHING};
 use crate::observation::Observation;
 use crate::step::{Action, Cause, Failure, Step};
@@ -16,9 +16,9 @@ pub(super) struct Expiry {
     earlier_result: Option<String>,
 }
 
-impl Drill {
-    pub fn of_watchdog(node: &str, timeout_s: u64) -> Drill {
-        Drill { watchdog: Some(Expiry::default()), ..Drill::new(node, timeout_s) }
+impl FenceDrill {
+    pub fn of_watchdog(node: &str, timeout_s: u64) -> FenceDrill {
+        FenceDrill { watchdog: Some(Expiry::default()), ..FenceDrill::new(node, timeout_s) }
     }
 
     /// Returns the step's note; `None` for a drill of the fence devices.

@@ -3,19 +3,19 @@
 //! Its failure at home then stays on record. If the scheduler would still send it back, the drill leaves a ban, like that of
 //! `systole resource ban`.
 
+use cib_model::base_name;
 use cib_store::Operation;
 use common_text::command;
 
 use super::plan::{Event, Unit};
-use super::{FailoverDrill, Switch, pins};
+use super::{Drill, Switch, pins};
 use crate::edit;
-use crate::guard::Scenario;
 use crate::observation::Observation;
 
 /// The actions whose failure shows that a service does not work on a node. That of a stop does not.
 const TELLING_ACTIONS: [&str; 4] = ["start", "monitor", "promote", "migrate_from"];
 
-impl<S: Switch> FailoverDrill<S> {
+impl<S: Switch> Drill<S> {
     /// Notes where the interrupted units have failed. Returns the names of those with a new such node.
     pub(super) fn note_broken(&mut self, seen: &Observation<'_>) -> Vec<String> {
         let mut units = Vec::new();
@@ -23,12 +23,15 @@ impl<S: Switch> FailoverDrill<S> {
             if !self.is_unexpected(failure) || !TELLING_ACTIONS.contains(&&*failure.action) {
                 continue;
             }
-            for unit in self.plan.units.iter().filter(|unit| self.touched.contains(&unit.name)) {
-                if unit.contains(&failure.lineage)
-                    && self.broken.insert((unit.name.clone(), failure.node.clone()))
-                {
-                    units.push(unit.name.clone());
-                }
+            let mut touched =
+                self.plan.units.iter().filter(|unit| self.touched.contains(&unit.name));
+            let Some(unit) = touched.find(|unit| unit.contains(&failure.lineage)).cloned() else {
+                continue;
+            };
+
+            let culprit = [base_name(&failure.resource).to_owned()];
+            if self.note_failure(&unit, &culprit, (&failure.node, &failure.description)) {
+                units.push(unit.name);
             }
         }
         units
@@ -65,7 +68,7 @@ impl<S: Switch> FailoverDrill<S> {
 
     /// Adds a remark for each unit that stays away from its home, and returns the bans that keep it there.
     pub(super) fn settle_refugees(&mut self, seen: &Observation<'_>) -> Operation {
-        let unpinned = seen.guard.expectation(&Scenario::Change(pins::remove()));
+        let unpinned = seen.guard.expectation(crate::event::Event::Change(pins::remove()));
 
         let mut bans = Vec::new();
         let mut remarks = Vec::new();

@@ -14,15 +14,13 @@ use crm_health::ClusterState;
 use crm_health::drill::NoPlan;
 use crm_health::status::Status;
 use crm_procedures::guard::Objection;
-use crm_procedures::kinds::failover_drill::{
-    self, Event, Method, Obstacle, Plan, STEPS_MAX, foresight,
-};
-use crm_procedures::kinds::{Work, drill};
+use crm_procedures::kinds::drill::{self, Event, Method, Obstacle, Plan, STEPS_MAX, foresight};
+use crm_procedures::kinds::{Work, fence_drill};
 use crm_procedures::observation::Observation;
 use crm_procedures::{Progress, edit};
 use crm_service::{Code, Severity};
 use serde::Serialize;
-use workloads_list::FailoverDrill;
+use workloads_list::Drill;
 
 pub use self::report::{Client, Entry, Report, Step, Verdict, last, summary_of};
 use crate::judge::readiness;
@@ -36,7 +34,7 @@ pub use crm_health::drill::Scope;
 
 /// A server with much memory needs minutes to boot.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(900);
-pub const TIMEOUT_MAX: Duration = Duration::from_secs(failover_drill::TIMEOUT_MAX_S);
+pub const TIMEOUT_MAX: Duration = Duration::from_secs(drill::TIMEOUT_MAX_S);
 
 /// The start of the clients, their steady end, and the writes of the record.
 const STEP_OVERHEAD_MS: u64 = 5000;
@@ -304,10 +302,10 @@ fn expectation(
 
 /// The time from a fence until the node has rejoined.
 fn boot_ms(seen: &Observation<'_>, node: &str) -> u64 {
-    let last = edit::node_attribute(&seen.facts.cib, node, drill::ATTRIBUTE)
-        .and_then(drill::DrillResult::split);
+    let last = edit::node_attribute(&seen.facts.cib, node, fence_drill::ATTRIBUTE)
+        .and_then(fence_drill::DrillResult::split);
     match last {
-        Some((_, drill::DrillResult::Passed { fenced_after, back_after })) => {
+        Some((_, fence_drill::DrillResult::Passed { fenced_after, back_after })) => {
             u64::try_from((fenced_after + back_after).as_millis()).unwrap_or(ASSUMED_BOOT_MS)
         }
         _ => ASSUMED_BOOT_MS,
@@ -405,16 +403,15 @@ pub fn run(
     policy: DisruptionPolicy,
     mut on_step: impl FnMut(&str),
 ) -> anyhow::Result<Report> {
-    let earlier = failover_drill::report::Report::read(&cluster.cib()?);
+    let earlier = drill::report::Report::read(&cluster.cib()?);
 
     // A person may take ten minutes for a step, on top of its own time limit.
     let timeout = Duration::from_secs(preview.plan.timeout_s) * 2;
     let follower = Follower { timeout, ..Follower::to_the_end(&mut on_step) };
-    let ended =
-        procedure::run(cluster, Work::new(FailoverDrill::new(preview.plan)), policy, follower);
+    let ended = procedure::run(cluster, Work::new(Drill::new(preview.plan)), policy, follower);
 
     let Ok(cib) = cluster.cib() else { return Err(ended.err().unwrap_or_else(no_report)) };
-    if failover_drill::report::Report::read(&cib) == earlier {
+    if drill::report::Report::read(&cib) == earlier {
         return Err(ended.err().unwrap_or_else(no_report));
     }
     last(cluster)?.ok_or_else(no_report)
@@ -429,8 +426,7 @@ fn no_report() -> anyhow::Error {
 /// # Errors
 /// As [`Cluster::ask`].
 pub fn cancel(cluster: &mut Cluster) -> anyhow::Result<bool> {
-    let is_it =
-        |progress: &Progress| progress.kind == failover_drill::KIND && !progress.state.has_ended();
+    let is_it = |progress: &Progress| progress.kind == drill::KIND && !progress.state.has_ended();
     let Some(progress) = procedure_list::all(cluster)?.into_iter().find(is_it) else {
         return Ok(false);
     };

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::clients::{FIRST_ANSWERS_S, Finding};
 use super::plan::{Event, Method, Unit};
 use super::report::{StepResult, Verdict};
-use super::{FailoverDrill, Part, Phase, Switch, foresight, pins};
+use super::{Drill, Part, Phase, Switch, foresight, pins};
 use crate::edit;
 use crate::guard::BRIEF_WAIT_S;
 use crate::guard::Objection;
@@ -51,7 +51,7 @@ fn patiently(age: Age, limit_s: u64) -> Option<Step> {
     (age.elapsed.as_secs() < limit_s).then(|| Step::wait(u64::MAX, "it did not end"))
 }
 
-impl<S: Switch> FailoverDrill<S> {
+impl<S: Switch> Drill<S> {
     /// `idle_ms` is the time since the latest action.
     pub(super) fn end(
         &mut self,
@@ -456,7 +456,9 @@ impl<S: Switch> FailoverDrill<S> {
         } else {
             edit::NOTHING
         };
-        Action::new("Storing the result").edit(edit::all([pins::remove(), bans, report])).into()
+        let action = Action::new("Storing the result");
+        let found = Request::Drill(Order::Found(self.take_findings(seen)));
+        action.edit(edit::all([pins::remove(), bans, report])).request(found).into()
     }
 
     /// Returns once more if a unit does not work where it has ended, and a better node is known. That happens at most once
@@ -467,13 +469,16 @@ impl<S: Switch> FailoverDrill<S> {
         findings: &BTreeMap<usize, Finding>,
     ) -> Option<Step> {
         let mut names = self.note_broken(seen);
-        for (slot, _) in findings.iter().filter(|(_, finding)| finding.is_err()) {
-            let service = self.plan.probes[*slot].service.as_deref();
-            if let Some(unit) = service.and_then(|name| self.plan.unit(name))
+        for (slot, finding) in findings {
+            let probe = &self.plan.probes[*slot];
+            let unit = probe.service.as_deref().and_then(|name| self.plan.unit(name)).cloned();
+            if let (Err(error), Some(unit)) = (finding, unit)
                 && let Some(node) = unit.node(seen)
-                && self.broken.insert((unit.name.clone(), node.to_owned()))
             {
-                names.push(unit.name.clone());
+                let reason = format!("{} failed: {error}", probe.method.title());
+                if self.note_failure(&unit, &unit.services, (node, &reason)) {
+                    names.push(unit.name);
+                }
             }
         }
 

@@ -1,0 +1,151 @@
+//! What a drill adds to the nodes' records of evidence. They get it at its end, in the order of the steps.
+
+use std::time::Duration;
+
+use cib_model::crash_loop::PROBATION;
+use crm_readiness::{DrillFinding, Failure, Finding, Trial, short_reason};
+
+use super::plan::{Event, Method, Probe, Unit};
+use super::{Course, Drill, Switch};
+use crate::observation::{Instance, Observation};
+
+/// A step does not wait for a monitor with a longer interval.
+pub(super) const MONITOR_INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// The time for that monitor to run, and for its node to publish the result.
+pub(super) const MONITOR_MARGIN: Duration = Duration::from_secs(5);
+
+impl Course {
+    /// The instances that the step has started or promoted.
+    fn started<'a>(&'a self, seen: &'a Observation<'_>) -> impl Iterator<Item = &'a Instance> {
+        let successors = self.expectation.successors.iter();
+        successors.flat_map(|(name, node)| seen.instances_of(name).filter(|one| one.node == *node))
+    }
+
+    /// Whether a monitor may yet find that one of those has died, so long after the last one has started.
+    pub(super) fn awaits_monitor(&self, seen: &Observation<'_>, elapsed: Duration) -> bool {
+        self.started(seen).any(|instance| match instance.monitor_interval {
+            // Before that, the record may still be that of an earlier start.
+            Some(_) if elapsed < PROBATION => true,
+            Some(interval) if interval <= MONITOR_INTERVAL_MAX && !instance.is_confirmed => {
+                elapsed < PROBATION + interval + MONITOR_MARGIN
+            }
+            _ => false,
+        })
+    }
+}
+
+impl<S: Switch> Drill<S> {
+    fn trial(&self) -> Trial {
+        match &self.course {
+            Some(Course { event: Event::Move { .. }, .. }) | None => Trial::Drill,
+            Some(_) => Trial::HardDrill,
+        }
+    }
+
+    fn note_finding(&mut self, resource: &str, node: &str, finding: Finding) {
+        let (resource, node) = (resource.to_owned(), node.to_owned());
+        self.findings.push(DrillFinding { node, resource, trial: self.trial(), finding });
+    }
+
+    /// Notes that these resources of a unit do not work on a node. Returns whether that is news for the unit.
+    pub(super) fn note_failure(
+        &mut self,
+        unit: &Unit,
+        resources: &[String],
+        (node, reason): (&str, &str),
+    ) -> bool {
+        if !self.broken.insert((unit.name.clone(), node.to_owned())) {
+            return false;
+        }
+
+        let failure = Failure { trial: self.trial(), reason: short_reason(reason) };
+        for resource in resources {
+            self.note_finding(resource, node, Finding::Failed(failure.clone()));
+        }
+        true
+    }
+
+    /// Notes what the clients of a step have shown. Each comes with its error, if it has ended unserved.
+    pub(super) fn note_clients(
+        &mut self,
+        seen: &Observation<'_>,
+        clients: &[(Probe, Option<String>)],
+    ) {
+        let Some(course) = self.course.clone() else { return };
+
+        for unit in self.plan.units.clone() {
+            let successor =
+                unit.services.iter().find_map(|name| course.expectation.successors.get(name));
+            let Some(node) =
+                unit.node(seen).filter(|node| successor.is_some_and(|own| own == node))
+            else {
+                continue;
+            };
+
+            // The user's command may be about any service, but only one has moved.
+            let has_moved =
+                matches!(&course.event, Event::Move { service, .. } if *service == unit.name);
+            let own = Vec::from_iter(clients.iter().filter(|(probe, _)| {
+                probe.service.as_ref().map_or(has_moved, |name| *name == unit.name)
+            }));
+            if let Some((probe, Some(error))) = own.iter().find(|(_, error)| error.is_some()) {
+                let reason = format!("{} failed: {error}", probe.method.title());
+                self.note_failure(&unit, &unit.services, (node, &reason));
+                continue;
+            }
+
+            let is_served = own.iter().any(|(probe, _)| self.is_answer_of(&unit, probe));
+            for name in &unit.services {
+                let mut here = seen.instances_of(name).filter(|one| one.node == node);
+                let finding = match here.all(|one| one.is_confirmed) {
+                    true if is_served => Finding::Served,
+                    true => Finding::Ran,
+                    false => Finding::Started,
+                };
+                self.note_finding(name, node, finding);
+            }
+        }
+    }
+
+    /// Whether the success of a client is an answer of the unit itself. An open port is not.
+    fn is_answer_of(&self, unit: &Unit, probe: &Probe) -> bool {
+        match probe.method {
+            Method::Commits(_) => true,
+            Method::Port { is_http, .. } => is_http,
+            Method::Address(_) => unit.services.len() == 1,
+            Method::Command(_) => self.plan.events.iter().all(|event| match event {
+                Event::Move { service, .. } => *service == unit.name,
+                _ => true,
+            }),
+        }
+    }
+
+    /// Adds a remark for each service of a step whose survival no monitor has checked.
+    pub(super) fn remark_on_unmonitored(&mut self, seen: &Observation<'_>, course: &Course) {
+        let is_too_seldom = |interval: Duration| interval > MONITOR_INTERVAL_MAX;
+        for instance in course.started(seen) {
+            let remark = format!(
+                "The drill has not shown that {} keeps running after its start. That takes a monitor with an \
+                 interval of at most {} s.",
+                instance.lineage[0],
+                MONITOR_INTERVAL_MAX.as_secs()
+            );
+            if instance.monitor_interval.is_none_or(is_too_seldom)
+                && !self.report.remarks.contains(&remark)
+            {
+                self.report.remarks.push(remark);
+            }
+        }
+    }
+
+    /// The findings, except those on a unit whose definition has changed since its step.
+    pub(super) fn take_findings(&mut self, seen: &Observation<'_>) -> Vec<DrillFinding> {
+        let changed = self.report.subjects.iter().filter(|one| !one.is_current(&seen.facts.cib));
+        let changed = Vec::from_iter(changed.filter_map(|subject| self.plan.unit(&subject.name)));
+
+        let mut findings = std::mem::take(&mut self.findings);
+        findings
+            .retain(|found| !changed.iter().any(|unit| unit.services.contains(&found.resource)));
+        findings
+    }
+}
