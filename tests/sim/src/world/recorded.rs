@@ -16,6 +16,9 @@ pub(super) const HISTORIES: [u64; 5] = [264, 330, 644, 868, 888];
 /// The recorded seeds of forecasts, which had no defects of hosts, no splits and no preferences.
 pub(super) const FORECASTS: [u64; 5] = [4, 12, 435, 792, 935];
 
+/// Later ones, which had no crashes and no late deaths.
+pub(super) const FORECASTS_WITHOUT_DEATHS: [u64; 6] = [91, 110, 144, 160, 226, 886];
+
 /// What a recorded seed may lack.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Addition {

@@ -19,7 +19,7 @@ impl Past {
     }
 
     /// Repairs the defects or adds one, and has the nodes repeat their checks.
-    pub(super) fn change_defects(&mut self) {
+    pub(super) fn change_defects(&mut self, has_deaths: bool) {
         if !self.is_whole() {
             return;
         }
@@ -30,16 +30,17 @@ impl Past {
             self.send(NodeId(1), Request::ForgetResource { node: None, resource: None });
             self.send(NodeId(1), Request::ForgetFailedStarts { node: None, resource: None });
         } else {
-            self.add_defect();
+            self.add_defect(has_deaths);
         }
         self.send(NodeId(1), Request::RepeatFailoverChecks);
     }
 
-    fn add_defect(&mut self) {
+    fn add_defect(&mut self, has_deaths: bool) {
         let service = self.pick(&SERVICES);
         let node = self.pick(&self.nodes());
         let dies = Defect::Dies { started_at: None, has_died: false };
-        let defect = self.pick(&[Defect::Detectable, Defect::Hidden, Defect::Hit, dies]);
+        let all = [Defect::Detectable, Defect::Hidden, Defect::Hit, dies];
+        let defect = self.pick(if has_deaths { &all } else { &all[..3] });
         let key = (service.to_owned(), node);
 
         // Nothing can show that an earlier success has become worthless.

@@ -136,6 +136,7 @@ pub fn forecasts(scenario: &Scenario) -> Report {
     parts.extend(["pg", "net", "shop"].get(seed % 5));
 
     let is_recorded = recorded::FORECASTS.contains(&scenario.seed);
+    let has_deaths = !is_recorded && !recorded::FORECASTS_WITHOUT_DEATHS.contains(&scenario.seed);
     // Eleven shares no factor with the other choices.
     let tie_breaker = match seed % 11 {
         0 | 1 => Some(TieBreaker::Highest),
@@ -157,7 +158,7 @@ pub fn forecasts(scenario: &Scenario) -> Report {
 
     for _ in 0..COMPARISONS {
         if !is_recorded && past.rng.chance(400) {
-            past.change_defects();
+            past.change_defects(has_deaths);
         }
         for _ in 0..past.rng.below(3) {
             past.degrade_by(&DEGRADATIONS);
@@ -167,7 +168,7 @@ pub fn forecasts(scenario: &Scenario) -> Report {
             if is_split {
                 let (kind, nodes) = past.draw_split();
                 past.compare(&cluster, kind, &nodes);
-            } else if !is_recorded && past.is_whole() && past.rng.chance(150) {
+            } else if has_deaths && past.is_whole() && past.rng.chance(150) {
                 past.compare_crash(&cluster);
             } else {
                 let (kind, nodes) = past.draw_failure(&cluster);
