@@ -12,7 +12,7 @@ use common_disks::{Condition, Disk, Sbd};
 use crm_fencer::Ready;
 use crm_graph::FENCE_RECALLED;
 use crm_health::ClusterState;
-use crm_health::forecast::{self, Effort, Forecast, Kind, Outcome};
+use crm_health::forecast::{self, Effort, Forecast, Kind, Need, Outcome};
 use fence_agents_sbd::Timeouts;
 use membership_base::NodeId;
 use membership_qdevice::wire::TieBreaker;
@@ -33,6 +33,8 @@ const OBSERVATION_MS: u64 = 30_000;
 const RACE_MS: u64 = 50_000;
 /// With every lost node fenced and no agent running, nothing more happens after this time.
 const CALM_MS: u64 = 2500;
+/// Each of four members has tried the device for every other one by then.
+const VERIFICATION_MS: u64 = 40_000;
 const SETTLING_MAX_MS: u64 = 200_000;
 
 /// The number of nodes, and whether they have a witness.
@@ -165,14 +167,13 @@ pub fn forecasts(scenario: &Scenario) -> Report {
         }
         if let Some(cluster) = past.settle() {
             let is_split = has_witness && !is_recorded && past.is_whole() && past.rng.chance(400);
-            if is_split {
-                let (kind, nodes) = past.draw_split();
-                past.compare(&cluster, kind, &nodes);
-            } else if has_deaths && past.is_whole() && past.rng.chance(150) {
+            if !is_split && has_deaths && past.is_whole() && past.rng.chance(150) {
                 past.compare_crash(&cluster);
             } else {
-                let (kind, nodes) = past.draw_failure(&cluster);
-                past.compare(&cluster, kind, &nodes);
+                let (kind, nodes) =
+                    if is_split { past.draw_split() } else { past.draw_failure(&cluster) };
+                let later = past.await_verification(&cluster, kind, &nodes);
+                past.compare(later.as_ref().unwrap_or(&cluster), kind, &nodes);
             }
         }
         if past.has_failed() {
@@ -394,6 +395,24 @@ impl Past {
             half.remove(self.rng.below(half.len() as u64) as usize);
         }
         (Kind::Split, half)
+    }
+
+    /// The members take turns at trying a device, so those that would be left may not have tried theirs yet. If so, this
+    /// waits for a round of checks, and returns the new state.
+    fn await_verification(
+        &mut self,
+        cluster: &ClusterState,
+        kind: Kind,
+        nodes: &[NodeId],
+    ) -> Option<ClusterState> {
+        let loss = forecast::Event::loss(kind, nodes.iter().map(|id| &self.world.names[id]));
+        let fates = Forecast::new(cluster, Effort::UNLIMITED).after(&[loss]).fates;
+        fates.iter().find(
+            |fate| matches!(&fate.outcome, Outcome::Unknown(cause) if cause.need == Need::Fence),
+        )?;
+
+        self.world.spend(VERIFICATION_MS, VERIFICATION_MS);
+        self.settle()
     }
 
     fn draw_failure(&mut self, cluster: &ClusterState) -> (Kind, Vec<NodeId>) {
