@@ -99,9 +99,7 @@ fn moved_data_stays_in_use_through_an_undo_a_rollback_and_a_failover() {
     // The other node checks its readiness again after the rollback.
     shop.wait_for(Duration::from_secs(120), "the forecast is known", || {
         let preview = shop.run("node1", "TAG=2 systole app deploy --dry-run");
-        let preview = preview.unwrap_or_else(|output| output);
-        println!("{preview}");
-        preview.contains("shop would survive")
+        preview.unwrap_or_else(|output| output).contains("shop would survive")
     });
     deploy(&shop, "2", "").unwrap();
     assert!(deploy(&shop, "2", "").unwrap().contains("up to date"));

@@ -31,6 +31,14 @@ pub fn recorded<'a>(history: &'a History, service: &str) -> Vec<(&'a str, &'a st
     entries.filter_map(|(key, node)| Some((key.strip_prefix(&prefix)?, node.as_str()))).collect()
 }
 
+/// Whether a service mounts other storage on each of those paths, as after its data was moved.
+pub(crate) fn are_covered(history: &History, service: &Service) -> bool {
+    let (paths, mounts) = (recorded(history, &service.id), service.mounts());
+    let is_covered =
+        |path: &str| mounts.iter().any(|[_, target, _]| target.trim_end_matches('/') == path);
+    !paths.is_empty() && paths.iter().all(|(path, _)| is_covered(path))
+}
+
 /// Whether the data in its image's volumes must decide where a service runs. It does wherever the service could move,
 /// also with other data that moves: the container would find these volumes empty there.
 pub(crate) fn decide_placement_of(service: &Service) -> bool {

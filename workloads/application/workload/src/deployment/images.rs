@@ -194,13 +194,12 @@ impl Pins {
 
     /// Reverses [`Pins::prepare`].
     pub(super) fn restore(&self, cib: &mut Doc, history: &History, previous: &Definition) {
-        for id in self
-            .0
-            .keys()
-            .filter(|id| previous.get(id).is_some_and(image_volumes::decide_placement_of))
-        {
-            if let Some(node) = history.data.get(&image_volumes::data_key(id)) {
-                image_volumes::pin(cib, id, node);
+        for service in self.0.keys().filter_map(|id| previous.get(id)) {
+            if image_volumes::decide_placement_of(service)
+                && !image_volumes::are_covered(history, service)
+                && let Some(node) = history.data.get(&image_volumes::data_key(&service.id))
+            {
+                image_volumes::pin(cib, &service.id, node);
             }
         }
     }
