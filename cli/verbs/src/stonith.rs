@@ -256,7 +256,7 @@ fn show_readiness(session: &mut Session) -> anyhow::Result<()> {
     let nodes = session.readiness()?;
     if nodes.is_empty() && !session.json {
         outln!(
-            "Nothing is verified: there is no fence device or only one node, or fencing-enabled or \
+            "Nothing is verified: there is no fence device, only one node is online, or fencing-enabled or \
              fencing-verify-interval disables verification."
         );
     }

@@ -188,6 +188,11 @@ fn defects_of_the_standby_are_named_and_the_service_returns() {
         check.contains("failed a drill on node2")
     };
     assert!(is_doubted());
+    for node in ["node2", "node1"] {
+        cluster.must("node1", &format!("resource move www {node} --wait=60"));
+        assert!(is_doubted(), "while it runs on {node}");
+    }
+    cluster.must("node1", "resource clear www");
     assert_eq!(drill(&cluster, "node1", "").0, "0");
     assert!(!is_doubted());
 }
@@ -225,7 +230,7 @@ fn a_service_that_no_longer_works_at_home_stays_where_it_has_passed() {
     // The remark's commands bring it back.
     cluster.sh("node1", &format!("cat >/srv/www.py <<'END'\n{SERVER}END")).unwrap();
     cluster.must("node1", "resource clear www");
-    cluster.must("node1", "resource cleanup www");
+    cluster.must("node1", "resource cleanup www --repaired");
     cluster.wait("node1 serves", || page(&cluster).is_ok_and(|page| page == "node1"));
 }
 

@@ -93,6 +93,8 @@ fn starts_and_their_failures_outlast_cleanups_and_restarts() {
     try_on_second(&cluster);
     cluster.must("node1", "resource cleanup app");
     cluster.must("node2", "cluster stop");
+    let refusal = cluster.must_fail("node1", "resource cleanup app --node node2 --repaired");
+    assert!(refusal.contains("node2 is offline"), "{refusal}");
     cluster.start_daemon("node2");
     cluster.wait_formed();
     let failure = "failed to start on node2 (no /run/app.conf)";
@@ -107,7 +109,8 @@ fn starts_and_their_failures_outlast_cleanups_and_restarts() {
 
     cluster.must("node1", "resource move app node2 --wait=60");
     cluster.wait("a monitor has confirmed the start", || {
-        let readiness = serde_json::from_str(&said(&cluster, "readiness --json")).unwrap();
+        let output = cluster.sh("node1", "systole readiness --json 2>/dev/null || true").unwrap();
+        let readiness = serde_json::from_str(&output).unwrap();
         node_state(&readiness, "app", "node2")["evidence"] == "started"
     });
     cluster.must("node1", "resource clear app");

@@ -554,13 +554,22 @@ pub fn clean_up(
 /// `ids`, that goes for all resources. What the failovers of a database have lost is dismissed only if `ids` names it.
 ///
 /// # Errors
-/// If a resource is unknown, or the cluster rejects the request.
+/// If a resource is unknown, the node is offline, or the cluster rejects the request.
 pub fn declare_repaired(
     cluster: &mut Cluster,
     ids: &[String],
     node: Option<String>,
 ) -> anyhow::Result<()> {
     cluster.ensure_live()?;
+    let mut nodes = cluster.info()?.nodes.into_iter();
+    if let Some((_, name, _)) =
+        nodes.find(|(_, name, is_member)| !is_member && node.as_ref() == Some(name))
+    {
+        return Err(crate::ErrorKind::Refused.error(format!(
+            "{name} is offline, and keeps the record of its failures itself: repeat this once it is back"
+        )));
+    }
+
     if ids.is_empty() {
         return cluster.ask(Request::ForgetFailedStarts { node, resource: None }).map(drop);
     }

@@ -36,7 +36,7 @@ pub struct Report {
     pub began_s: i64,
     pub took_ms: u64,
     pub steps: Vec<Step>,
-    /// What it has left out or could not put back, and the earlier failures that still stand.
+    /// What it has left out or could not put back, and the failures that still stand.
     pub remarks: Vec<String>,
     /// The changes since then that it has not tested.
     pub outdated_by: Vec<String>,
@@ -127,11 +127,9 @@ pub fn last(cluster: &mut Cluster) -> anyhow::Result<Option<Report>> {
         if has_culprit { incident::list(cluster).unwrap_or_default() } else { Vec::new() };
     let mut report = Report::of(&stored, &cib, &incidents);
 
-    if report.verdict == Verdict::Passed {
-        let results = cluster.failover_checks()?.unwrap_or_default();
-        let earlier = Survey::new(&view_of(cib), &results).standing_failures().into_iter();
-        report.remarks.extend(earlier.map(|failure| format!("Not yet cleared: {failure}.")));
-    }
+    let results = cluster.failover_checks()?.unwrap_or_default();
+    let failures = Survey::new(&view_of(cib), &results).standing_failures().into_iter();
+    report.remarks.extend(failures.map(|failure| format!("Not yet cleared: {failure}.")));
     Ok(Some(report))
 }
 

@@ -63,6 +63,28 @@ fn a_primary_that_would_not_rejoin_is_left_out_by_name() {
 }
 
 #[test]
+fn a_port_belongs_to_its_unit_although_another_one_is_named_after_its_program() {
+    let wiki = "primitive wiki systemd:wiki op monitor interval=10s\n\
+        location wiki-home wiki node=n2 score=100\n\
+        primitive ip ocf:systole:vip ip=192.0.2.5 op monitor interval=10s\n\
+        colocation ip-with-site ip with site score=INFINITY";
+    let state = facts(settled(cluster(2, &format!("{SITE}\n{wiki}")), &[], &[]));
+    let listener = |port: u16, unit: &str| crm_api::inquiry::Listener {
+        address: ([0, 0, 0, 0], port).into(),
+        program: "nginx".to_owned(),
+        unit: Some(unit.to_owned()),
+        resource: None,
+    };
+    let at_home = vec![listener(80, "nginx.service"), listener(8080, "wiki.service")];
+
+    let scope = Scope { service: Some("site".to_owned()), ..Scope::default() };
+    let listeners = BTreeMap::from([("n2".to_owned(), at_home)]);
+    let probes = plan(&state, &scope, &listeners, Vec::new()).unwrap().probes;
+    let titles = Vec::from_iter(probes.iter().map(|probe| probe.method.title()));
+    assert_eq!(titles, ["HTTP requests to 192.0.2.5:80"]);
+}
+
+#[test]
 fn naming_a_service_vouches_only_for_an_unknown_agent() {
     let named = Scope { service: Some("db".to_owned()), ..Scope::default() };
     assert!(moves(&planned(&with_primary("ocf:site:own", ""), &named), "db"));

@@ -9,7 +9,7 @@ use cib_model::known_agents::{self, AgentKind};
 use cib_model::{base_name, unit_name};
 use crm_api::inquiry::Listener;
 use crm_procedures::kinds::drill::Method;
-use crm_scheduler::overview::RscView;
+use crm_scheduler::overview::{Overview, RscView};
 
 use super::units::Members;
 use crate::failover::Survey;
@@ -59,9 +59,9 @@ pub(super) fn of(
         match known_agents::of(&rsc.def).kind {
             AgentKind::Container(_) => ports.extend(published(&parameters(view, ix, home))),
             AgentKind::Server if has_writer => {}
-            _ => {
-                ports.extend(at_home.iter().filter(|listener| is_owner(rsc, listener)).map(port_of))
-            }
+            _ => ports.extend(
+                at_home.iter().filter(|listener| is_owner(view, rsc, listener)).map(port_of),
+            ),
         }
     }
     if !has_writer {
@@ -119,15 +119,24 @@ fn port_of(listener: &Listener) -> Port {
 }
 
 /// A daemon that an agent has started has the resource's id in its environment, unless it has overwritten that.
-fn is_owner(rsc: &RscView, listener: &Listener) -> bool {
-    let agent = rsc.def.agent.as_deref().unwrap_or_default();
+fn is_owner(view: &Overview, rsc: &RscView, listener: &Listener) -> bool {
     match rsc.def.class.as_deref() {
         Some("ocf") => match &listener.resource {
             Some(resource) => base_name(resource) == &*rsc.def.id,
             None => known_agents::of(&rsc.def).services.contains(&listener.program.as_str()),
         },
-        _ => listener.unit.as_deref() == Some(&unit_name(agent)) || listener.program == agent,
+        _ if is_in_unit_of(rsc, listener) => true,
+        // Several units may run the same program.
+        _ => {
+            rsc.def.agent.as_deref() == Some(&listener.program)
+                && !view.resources.iter().any(|other| is_in_unit_of(other, listener))
+        }
     }
+}
+
+fn is_in_unit_of(rsc: &RscView, listener: &Listener) -> bool {
+    let agent = rsc.def.agent.as_deref().filter(|_| rsc.def.class.as_deref() != Some("ocf"));
+    agent.is_some_and(|agent| listener.unit.as_deref() == Some(&unit_name(agent)))
 }
 
 /// The TCP ports of a container, each of which is given as `[ADDRESS:]HOST:CONTAINER[/PROTOCOL]`.

@@ -342,10 +342,15 @@ impl<'a> Survey<'a> {
         self.record(at, node)?.failure()
     }
 
-    /// The failure on a node, if nothing else speaks against that node any more.
+    /// The failure on a node, if nothing else speaks against that node any more. That the service runs there now
+    /// disproves a failed start, but not a failed drill.
     pub(crate) fn uncleared_failure(&self, at: usize, node: usize) -> Option<&'a Failure> {
         let failure = self.failure(at, node)?;
-        matches!(self.candidate(at, node), Candidate::Unknown(_)).then_some(failure)
+        match self.candidate(at, node) {
+            Candidate::Unknown(_) => Some(failure),
+            Candidate::Active if failure.trial >= Trial::Drill => Some(failure),
+            _ => None,
+        }
     }
 
     /// The failures on record, as clauses.

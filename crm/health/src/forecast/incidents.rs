@@ -36,7 +36,11 @@ impl<'e> Incidents<'e> {
             if let Event::Crash { service, node } = event
                 && let Some((at, resource, node)) = instance(forecast, service, node)
             {
-                let monitor_interval = services::monitor_interval(resource);
+                // Maintenance cancels the monitors.
+                let is_watched = !(resource.maintenance
+                    || node.maintenance
+                    || forecast.cluster.view.in_maintenance);
+                let monitor_interval = services::monitor_interval(resource).filter(|_| is_watched);
                 incidents.crashes.push(Crash { at, resource, node, monitor_interval });
             }
         }

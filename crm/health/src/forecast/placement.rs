@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use cib_model::INFINITY;
 use crm_scheduler::explain::Obstacles;
+use crm_scheduler::overview::{NodeSort, NodeView};
 use crm_service::{Command, Remedy};
 
 use super::outcome::{Cause, Need};
@@ -103,10 +104,21 @@ impl Placement<'_> {
                 "To end the standby, run",
                 Command::Unstandby { node: node.name.to_string() },
             ),
-            None => run(
-                "Allow another node to run it. For its constraints, run",
-                &["explain", service.name],
-            ),
+            None => {
+                let is_offline = |node: &&NodeView| {
+                    !is_up(node)
+                        && node.sort == NodeSort::Cluster
+                        && !self.lost.contains(&*node.name)
+                };
+                let advice = match view.nodes.iter().find(is_offline) {
+                    Some(node) => format!("Start {}, or allow another node", node.name),
+                    None => "Allow another node".to_owned(),
+                };
+                run(
+                    &format!("{advice} to run it. For its constraints, run"),
+                    &["explain", service.name],
+                )
+            }
         }
     }
 }

@@ -85,7 +85,9 @@ impl<S: Switch> Drill<S> {
                     commands.push(command!("systole resource clear {}", resource.id).to_string());
                 }
                 if seen.failures_of(&resource.id).any(|failure| failure.node == *home) {
-                    commands.push(command!("systole resource cleanup {}", resource.id).to_string());
+                    commands.push(
+                        command!("systole resource cleanup {} --repaired", resource.id).to_string(),
+                    );
                 }
             }
 
