@@ -96,7 +96,9 @@ fn create_cluster(site: &Site) {
     let devices = block("2. Create the cluster", 0).replace("ip=10.0.1.", "ip=10.77.1.");
     site.run("node1", &devices.replace("username=fence", &format!("username={BMC_USER}")));
 
-    let said = site.run("node1", &block("2. Create the cluster", 1));
+    // The tutorial prescribes this option for virtual machines with softdog.
+    let setup = block("2. Create the cluster", 1).replace(" --ssh", " --ssh --watchdog");
+    let said = site.run("node1", &setup);
     for text in ["Watchdog fencing is enabled", "Cluster first is ready"] {
         assert!(said.contains(text), "no '{text}' in:\n{said}");
     }
