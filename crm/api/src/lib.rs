@@ -28,6 +28,9 @@ use serde::{Deserialize, Serialize};
 /// Supported protocol versions. See `manual/src/developers/extending.md` for how to change a message and when to raise them.
 pub const PROTOCOL: Versions = Versions::new(9, 10);
 
+/// Fallback for 0.6.0: the first version of the protocol that has [`Request::Evidence`].
+pub const EVIDENCE_SINCE: u8 = 10;
+
 /// Error returned when a remote node of a Pacemaker cluster rejects a transaction. Tools match on this text.
 pub const ONLY_ON_CLUSTER_NODES: &str = "this change of the CIB can only be made on a cluster node";
 

@@ -211,15 +211,18 @@ impl Cluster {
             return Ok(results);
         }
 
-        let mut records = match self.ask(Request::Evidence) {
-            // Fallback for 0.6.0: its daemon has only records of starts.
-            Err(error) if is_unavailable(&error) => match self.ask(Request::Starts) {
-                Err(error) if is_unavailable(&error) => return Ok(results),
-                answer => {
-                    let all = payload!(answer?, Starts).into_iter();
-                    all.map(|(member, starts)| (member, starts.into())).collect()
-                }
-            },
+        // Fallback for 0.6.0: its daemon has only records of starts, and hangs up after a request that it does not know.
+        let has_evidence = match &mut self.source {
+            Source::Daemon(client) => client.supports(crm_api::EVIDENCE_SINCE)?,
+            Source::File(_) => true,
+        };
+        let request = if has_evidence { Request::Evidence } else { Request::Starts };
+
+        let mut records = match self.ask(request) {
+            Err(error) if is_unavailable(&error) => return Ok(results),
+            Ok(Response::Starts(all)) => {
+                all.into_iter().map(|(member, starts)| (member, starts.into())).collect()
+            }
             answer => payload!(answer?, Evidence),
         };
         for (member, own) in &mut results {
