@@ -265,7 +265,7 @@ fn a_cluster_is_installed_upgraded_and_removed() {
     let files = "ls -d /etc/corosync/corosync.conf /var/lib/pacemaker/cib \
                  /etc/systemd/system/multi-user.target.wants/*";
     let before = cluster.sh(&first, files).unwrap();
-    cluster.sh(&first, "dpkg -P $(dpkg -l | awk '/^rc/ { print $2 }')").unwrap();
+    cluster.sh(&first, "dpkg -P $(dpkg -l | awk '/^.c / { print $2 }')").unwrap();
     assert!(cluster.sh(&first, "dpkg -s corosync").is_err());
     assert_eq!(cluster.sh(&first, files).unwrap(), before);
 
