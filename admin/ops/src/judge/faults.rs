@@ -375,7 +375,9 @@ fn try_all(
 
 /// `pairs` is the number of pairs of lost nodes, if they were requested.
 fn not_tried(trials: &Trials<'_>, pairs: Option<usize>) -> Vec<String> {
-    let (view, mut lines) = (trials.view(), trials.idle.unchecked.clone());
+    let view = trials.view();
+    let mut lines = trials.idle.unchecked.clone();
+
     let members = cases::members(view).len();
     let all = members * members.saturating_sub(1) / 2;
     lines.extend(match pairs {

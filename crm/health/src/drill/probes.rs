@@ -135,8 +135,12 @@ fn is_owner(view: &Overview, rsc: &RscView, listener: &Listener) -> bool {
 }
 
 fn is_in_unit_of(rsc: &RscView, listener: &Listener) -> bool {
-    let agent = rsc.def.agent.as_deref().filter(|_| rsc.def.class.as_deref() != Some("ocf"));
-    agent.is_some_and(|agent| listener.unit.as_deref() == Some(&unit_name(agent)))
+    if rsc.def.class.as_deref() == Some("ocf") {
+        return false;
+    }
+
+    let Some(agent) = rsc.def.agent.as_deref() else { return false };
+    listener.unit.as_deref() == Some(&unit_name(agent))
 }
 
 /// The TCP ports of a container, each of which is given as `[ADDRESS:]HOST:CONTAINER[/PROTOCOL]`.
