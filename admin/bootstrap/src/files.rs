@@ -122,6 +122,7 @@ pub fn uninstall() -> anyhow::Result<Option<PathBuf>> {
         durable::rename(path, &path.with_added_extension("previous"))
             .with_context(|| format!("cannot rename {}", path.display()))?;
     }
+    crm_host::guard::files::remove_all()?;
     Ok(kept)
 }
 

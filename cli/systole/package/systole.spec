@@ -163,6 +163,12 @@ if [ "$1" = 0 ]; then
     # If the package is installed again, it starts nothing at the next boot.
     systemctl disable systole.service systole-remote.service systole-witness.service >/dev/null 2>&1 || :
     /usr/libexec/systole/selinux remove || :
+    # Gives the cluster's units back.
+    for guard in /etc/systemd/system/*.d/50-systole-guard.conf; do
+        [ -e "$guard" ] || continue
+        rm -f "$guard"
+        rmdir --ignore-fail-on-non-empty "$(dirname "$guard")" || :
+    done
 fi
 
 %postun

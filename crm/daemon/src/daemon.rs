@@ -24,6 +24,7 @@ mod saved_edits;
 mod secret_expiry;
 mod slow_steps;
 mod startup;
+mod unit_guard;
 mod vip_watcher;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -143,6 +144,7 @@ struct Daemon {
     incidents: Incidents,
     agents: Agents,
     vips: Vips,
+    unit_guard: unit_guard::UnitGuard,
     readiness: readiness::ReadinessJobs,
     evidence: EvidenceFile,
     examinations: examinations::Examinations,
@@ -261,6 +263,7 @@ impl Daemon {
         let is_clean = status == 0;
         if is_clean {
             self.archive.finish();
+            self.unit_guard.finish().await;
         }
         self.incidents.finish(is_clean);
         self.checkpoint_cib().await;
@@ -292,6 +295,9 @@ impl Daemon {
         let mut wait = self.beat_interval();
         if let Some(deadline) = self.node.poll_timeout() {
             wait = wait.min(deadline.since(self.clock.now()));
+        }
+        if let Some(next_update) = self.unit_guard.update(&mut self.node) {
+            wait = wait.min(next_update);
         }
         if let Some(next_update) = self.vips.update(&mut self.node) {
             wait = wait.min(next_update);

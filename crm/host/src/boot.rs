@@ -18,6 +18,7 @@ use crm_api::inquiry::{Footprint, Starter};
 use crm_service::Remedy;
 
 use self::units::Units;
+pub(crate) use self::units::template_of;
 
 /// systemd's unit search path in order of precedence (`systemd.unit(5)`), relative to the root directory.
 /// Generators write the units for Quadlet, `/etc/fstab` and init scripts.
@@ -58,7 +59,7 @@ fn read(path: &Path) -> String {
 }
 
 /// The sorted names in a directory.
-fn names_in(directory: &Path) -> Vec<String> {
+pub(crate) fn names_in(directory: &Path) -> Vec<String> {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     let mut names =
         Vec::from_iter(entries.filter_map(|entry| entry.file_name().into_string().ok()));
@@ -104,16 +105,21 @@ impl<'a> Boot<'a> {
         }
     }
 
+    /// Finds nothing for a unit that its guard will keep from starting.
     fn service(&self, name: &str) -> Option<Starter> {
         let unit = unit_name(name);
+        let has_systemd = self.root.join("run/systemd/system").exists();
+        if has_systemd && crate::guard::may_guard(&unit) {
+            return None;
+        }
+
         let script = unit.strip_suffix(".service").unwrap_or(&unit);
         if let Some(starter) = self.units().starter(&unit) {
             return Some(starter);
         }
 
         // systemd ignores the links of a script that has a unit.
-        let is_replaced =
-            self.units().has_own_file(&unit) && self.root.join("run/systemd/system").exists();
+        let is_replaced = has_systemd && self.units().has_own_file(&unit);
         if !is_replaced && let Some(starter) = self.init_script(script) {
             return Some(starter);
         }

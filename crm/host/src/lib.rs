@@ -1,10 +1,12 @@
-//! Looks at this host for whatever else has to do with the cluster's resources, and changes nothing.
+//! Looks at this host for whatever else has to do with the cluster's resources. Only [`guard::files`] changes
+//! anything.
 //!
 //! The tools use it for their own host, and each daemon to answer the tools of the other nodes.
 
 #![forbid(unsafe_code)]
 
 mod boot;
+pub mod guard;
 mod listeners;
 
 use std::io::ErrorKind;

@@ -41,3 +41,4 @@ pub use secrets::Secrets;
 pub use service_logs::ServiceLogs;
 pub use sink::{InputSink, Inputs, input_channel};
 pub use start_params::StartParams;
+pub use systemd::guard::configure as configure_guards;

@@ -203,26 +203,9 @@ impl Agents {
             }
         }
 
-        let exits = &self.exits;
         self.logs.before(&operation, &hidden);
-        let outcome = match operation.agent.class.as_str() {
-            _ if operation.agent.may_be_unit() && operation.action == "meta-data" => {
-                describe_unit(&operation.agent).await
-            }
-            "ocf" => {
-                let run = self.run_ocf_with_overload_reports(&operation, &hidden, kill);
-                exits.during(&operation, run).await
-            }
-            "stonith" => self.run_fence_device(&operation, &hidden, kill).await,
-            "lsb" => run_lsb(&operation, &hidden, kill).await,
-            "service" => self.run_service(&operation, &hidden, kill).await,
-            "systemd" => exits.during(&operation, systemd::run(&operation, kill)).await,
-            class => Outcome::broken(
-                Status::NotInstalled,
-                code::NOT_INSTALLED,
-                format!("agents of class '{class}' are not supported"),
-            ),
-        };
+        let call = Box::pin(self.call_by_class(&operation, &hidden, kill));
+        let outcome = systemd::guard::during(&operation, call).await;
         let outcome = space::examined(&operation, shortage::examined(&operation, outcome));
         self.logs.after(&operation, &hidden, &outcome).await;
 
@@ -232,6 +215,33 @@ impl Agents {
                 probed_without_secrets(outcome, reason)
             }
             _ => outcome,
+        }
+    }
+
+    async fn call_by_class(
+        &self,
+        operation: &Operation,
+        hidden: &[String],
+        kill: oneshot::Receiver<()>,
+    ) -> Outcome {
+        let exits = &self.exits;
+        match operation.agent.class.as_str() {
+            _ if operation.agent.may_be_unit() && operation.action == "meta-data" => {
+                describe_unit(&operation.agent).await
+            }
+            "ocf" => {
+                let run = self.run_ocf_with_overload_reports(operation, hidden, kill);
+                exits.during(operation, run).await
+            }
+            "stonith" => self.run_fence_device(operation, hidden, kill).await,
+            "lsb" => run_lsb(operation, hidden, kill).await,
+            "service" => self.run_service(operation, hidden, kill).await,
+            "systemd" => exits.during(operation, systemd::run(operation, kill)).await,
+            class => Outcome::broken(
+                Status::NotInstalled,
+                code::NOT_INSTALLED,
+                format!("agents of class '{class}' are not supported"),
+            ),
         }
     }
 
@@ -311,7 +321,7 @@ impl Agents {
                 "service" if lookup::exists(&script, &mut kill).await.unwrap_or(false) => {
                     run_lsb(operation, &hidden, kill).await
                 }
-                "service" | "systemd" => systemd::run(operation, kill).await,
+                "service" | "systemd" => systemd::try_out(operation, kill).await,
                 _ => Outcome::done(code::NOT_RUNNING),
             }
         };
@@ -627,7 +637,7 @@ async fn describe_unit(agent: &Agent) -> Outcome {
 async fn run_lsb(
     operation: &Operation,
     secrets: &[String],
-    kill: oneshot::Receiver<()>,
+    mut kill: oneshot::Receiver<()>,
 ) -> Outcome {
     // Only a unit tells which processes belong to an init script.
     if operation.is_forced_stop() {
@@ -643,11 +653,30 @@ async fn run_lsb(
     let mut command = Command::new(Path::new("/etc/init.d").join(name));
     command.arg(action).envs(INHERITED);
 
-    let mut outcome = to_outcome(operation, secrets, process::run(command, Vec::new(), kill).await);
+    let timed_out = || Outcome::broken(Status::TimedOut, code::ERROR, format!("{name} timed out"));
+    let failure = tokio::select! {
+        biased;
+        failure = systemd::prepare_script(operation) => failure,
+        _ = &mut kill => Some(timed_out()),
+    };
+    if let Some(failure) = failure {
+        return failure;
+    }
+
+    let run = |kill| process::run(command, Vec::new(), kill);
+    let (ended, killed) = process::kill_on(&mut kill, run).await;
+    let mut outcome = to_outcome(operation, secrets, ended);
     if outcome.status == Status::Done {
         outcome.code = environment::code_of_init_script(&operation.action, outcome.code);
     }
-    outcome
+    if killed.is_some() {
+        return outcome;
+    }
+
+    tokio::select! {
+        outcome = systemd::complete_script(operation, outcome) => outcome,
+        _ = kill => timed_out(),
+    }
 }
 
 #[cfg(test)]

@@ -11,9 +11,11 @@
 //! Source: `org.freedesktop.systemd1(5)`, `systemd.unit(5)`, `sd_booted(3)`.
 
 mod bus;
+pub(crate) mod guard;
 mod jobs;
 mod leftovers;
 pub(crate) mod needs;
+mod parts;
 mod protocol;
 mod reconnect;
 mod service;
@@ -21,8 +23,10 @@ mod signals;
 pub(crate) mod timeouts;
 mod unit;
 
+use std::future::poll_fn;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::task::Poll;
 use std::time::Duration;
 
 use cib_model::unit_name;
@@ -32,6 +36,7 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tracing::warn;
 
+use parts::Role;
 use protocol::Activity;
 use reconnect::{is_interruption, lost, until_answered};
 use unit::Unit;
@@ -83,15 +88,67 @@ pub(crate) async fn run(operation: &Operation, kill: oneshot::Receiver<()>) -> O
     }
 }
 
-/// Kills all processes of a unit.
+/// Probes a unit that is not a resource yet. One whose state would say nothing about its service is "not configured".
+pub(crate) async fn try_out(operation: &Operation, mut kill: oneshot::Receiver<()>) -> Outcome {
+    let name = unit_name(&operation.agent.name);
+    if Path::new(BOOTED).exists() {
+        let flaw = async { parts::flaw(&Unit::load(&name).await?).await };
+        tokio::select! {
+            flaw = flaw => if let Ok(Some(reason)) = flaw {
+                return Outcome::broken(Status::Done, code::NOT_CONFIGURED, reason);
+            },
+            _ = &mut kill => {
+                return Outcome::broken(Status::TimedOut, code::ERROR, format!("{name} timed out"));
+            }
+        }
+    }
+    run(operation, kill).await
+}
+
+/// Kills all processes of a unit, or those of its workers.
 pub(crate) async fn kill(agent: &str) -> zbus::Result<()> {
-    Unit::load(&unit_name(agent)).await?.kill().await
+    let names = parts::watched(&Unit::load(&unit_name(agent)).await?).await?;
+    let Some(first) = names.first() else { return Ok(()) };
+    Unit::load(first).await?.kill().await
 }
 
 /// Whether an init script has passed its work to a unit, which has not ended cleanly.
 pub(crate) async fn does_work_of_script(script: &str) -> bool {
     let state = async { Unit::load(&unit_name(script)).await?.active_state().await };
     Path::new(BOOTED).exists() && state.await.is_ok_and(|state| state != "inactive")
+}
+
+/// Starts the sockets of an init script's unit, which its guard has kept from starting at boot. Returns a failure.
+pub(crate) async fn prepare_script(operation: &Operation) -> Option<Outcome> {
+    if operation.action != "start" || !Path::new(BOOTED).exists() {
+        return None;
+    }
+    let unit = Unit::load(&unit_name(&operation.agent.name)).await.ok()?;
+    parts::start_triggers(&unit).await.ok()?
+}
+
+/// Completes an action of an init script with the parts of its unit, of which the script knows nothing.
+pub(crate) async fn complete_script(operation: &Operation, outcome: Outcome) -> Outcome {
+    if outcome.status != Status::Done || outcome.code != code::OK || !Path::new(BOOTED).exists() {
+        return outcome;
+    }
+
+    let completion = async {
+        let unit = Unit::load(&unit_name(&operation.agent.name)).await?;
+        // The script may run its service without systemd.
+        let has_unit = unit.activity().await? == Activity::Up;
+        match operation.action.as_str() {
+            "start" if has_unit => parts::after_start(&unit).await.map(Some),
+            "monitor" if has_unit => parts::monitor(&unit, true).await.map(Some),
+            "stop" => {
+                let roles = [Role::Trigger, Role::Worker];
+                parts::stop(&parts::of(&unit).await?, &roles).await
+            }
+            _ => Ok(None),
+        }
+    };
+    // If systemd cannot be asked, the script's word counts.
+    completion.await.ok().flatten().unwrap_or(outcome)
 }
 
 /// The reason why systemd would refuse to start a unit, if any.
@@ -147,7 +204,7 @@ async fn execute_action(action: &str, name: &str) -> zbus::Result<Outcome> {
     match action {
         "start" => start(&unit).await,
         "stop" => stop(&unit).await,
-        FORCED_STOP => leftovers::force_stop(&unit).await,
+        FORCED_STOP => parts::force_stop(&unit).await,
         "monitor" => monitor(&unit).await,
         _ => Ok(Outcome::done(code::UNIMPLEMENTED)),
     }
@@ -157,6 +214,11 @@ async fn start(unit: &Unit) -> zbus::Result<Outcome> {
     let name = unit.name.as_str();
     if let Err(error) = write_drop_in(name, &settings(name, Phase::Starting)) {
         return Ok(failed(error.to_string()));
+    }
+
+    guard::permit_required_followers(unit).await?;
+    if let Some(failure) = parts::start_triggers(unit).await? {
+        return Ok(failure);
     }
 
     let result = jobs::run(unit, "start").await?;
@@ -180,7 +242,7 @@ async fn start(unit: &Unit) -> zbus::Result<Outcome> {
         let remedy = journal(name);
         return Ok(failed(format!("{name} failed immediately after starting ({cause}); {remedy}")));
     }
-    Ok(Outcome::done(code::OK))
+    parts::after_start(unit).await
 }
 
 async fn stop(unit: &Unit) -> zbus::Result<Outcome> {
@@ -193,11 +255,21 @@ async fn stop(unit: &Unit) -> zbus::Result<Outcome> {
     }
 
     let was_down = unit.activity().await? == Activity::Down;
+    let parts = parts::of(unit).await?;
+    if let Some(failure) = parts::stop(&parts, &[Role::Trigger]).await? {
+        return Ok(failure);
+    }
+
     let result = jobs::run(unit, "stop").await?;
     if !is_success(&result) {
         return Ok(failed(format!("{name} did not stop (job {result}); {}", journal(name))));
     }
-    leftovers::after_stop(unit, was_down).await
+    let outcome = leftovers::after_stop(unit, was_down).await?;
+
+    if let Some(failure) = parts::stop(&parts, &[Role::Worker, Role::Follower, Role::Job]).await? {
+        return Ok(failure);
+    }
+    Ok(guard::stop_required_followers(unit).await?.unwrap_or(outcome))
 }
 
 fn is_success(job_result: &str) -> bool {
@@ -205,8 +277,9 @@ fn is_success(job_result: &str) -> bool {
 }
 
 async fn monitor(unit: &Unit) -> zbus::Result<Outcome> {
-    if !runs_once_settled(unit).await? {
-        return Ok(Outcome::done(code::NOT_RUNNING));
+    let outcome = parts::monitor(unit, runs_once_settled(unit).await?).await?;
+    if outcome.code != code::OK {
+        return Ok(outcome);
     }
 
     // The daemon that queued the start died before the start completed.
@@ -308,11 +381,23 @@ fn is_cluster_drop_in(path: &Path) -> bool {
 pub(crate) async fn wait_until_dead(agent: &str) -> zbus::Result<()> {
     let name = unit_name(agent);
     loop {
-        match watch_on_one_connection(&name).await {
+        match watch_with_workers(&name).await {
             Err(error) if is_interruption(&error) => sleep(WATCH_PAUSE).await,
             result => return result,
         }
     }
+}
+
+async fn watch_with_workers(name: &str) -> zbus::Result<()> {
+    let names = parts::watched(&Unit::load(name).await?).await?;
+    let mut watches =
+        Vec::from_iter(names.iter().map(|name| Box::pin(watch_on_one_connection(name))));
+
+    poll_fn(|context| {
+        let mut polled = watches.iter_mut().map(|watch| watch.as_mut().poll(context));
+        polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
+    })
+    .await
 }
 
 async fn watch_on_one_connection(name: &str) -> zbus::Result<()> {

@@ -89,6 +89,7 @@ mod takeover;
 mod timeouts;
 mod tools;
 mod traces;
+mod unit_guard;
 mod verbs;
 mod vip;
 mod vip_cards;

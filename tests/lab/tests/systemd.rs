@@ -13,7 +13,8 @@ const SLOW: &str = "[Service]\nType=notify\nNotifyAccess=all\n\
     ExecStart=/bin/sh -c 'sleep 2; systemd-notify --ready; exec sleep 2222'\n";
 /// A unit that is never ready.
 const STUCK: &str = "[Service]\nType=notify\nTimeoutStartSec=infinity\nExecStart=/bin/sleep 3333\n";
-const BROKEN: &str = "[Service]\nType=oneshot\nExecStart=/bin/sh -c 'exit 3'\n";
+const BROKEN: &str =
+    "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/sh -c 'exit 3'\n";
 /// A unit that fails although its start job succeeds.
 const SHORT: &str = "[Service]\nExecStart=/bin/false\n";
 const ONCE: &str = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/sh -c 'sleep 1; touch /run/once'\n";

@@ -261,7 +261,10 @@ fn remove(session: &mut Session, name: &str) -> anyhow::Result<()> {
 fn stop_node(session: &mut Session, name: &str) -> anyhow::Result<()> {
     begin_to_leave(session, Some(name))?;
     progress!(session.json, "Stopping {name}: its resources move to other nodes or stop.");
-    session.ask(Request::UpdateAttributes(vec![shutdown(name)]))?;
+    let mut removal = shutdown(name);
+    removal.name = crm_host::guard::REMOVAL.to_owned();
+    removal.private = true;
+    session.ask(Request::UpdateAttributes(vec![removal, shutdown(name)]))?;
 
     let until = Instant::now() + STOP_TIME;
     while is_member(session, name)? {

@@ -97,6 +97,8 @@ pub(super) fn hand_to_pacemaker() -> anyhow::Result<()> {
             removed(&ours, fs::remove_file(&ours))?;
         }
     }
+    // Pacemaker would create no permits.
+    crm_host::guard::files::remove_all()?;
     // The recorded start parameters would be outdated at the next takeover.
     removed("/run/systole", fs::remove_dir_all("/run/systole"))
 }

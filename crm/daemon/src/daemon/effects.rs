@@ -108,6 +108,7 @@ impl Driver for Daemon {
             self.archive.fact(wall_ms(), Fact::Configuration(Arc::clone(cib)));
         }
         self.vips.configuration_changed();
+        self.unit_guard.configuration_changed();
         let port = cib_model::remote_port(self.node.cib().root());
         self.remote.listen_on(port, &self.environment);
 

@@ -223,6 +223,7 @@ impl Daemon {
             incidents,
             agents,
             vips,
+            unit_guard: super::unit_guard::UnitGuard::new(&options.run_dir),
             remote_nodes,
             clock,
             sender,

@@ -273,7 +273,7 @@ fn is_generated(directory: &str) -> bool {
 }
 
 /// The template of an instance, such as `getty@.service`.
-fn template_of(unit: &str) -> Option<String> {
+pub(crate) fn template_of(unit: &str) -> Option<String> {
     let (stem, rest) = unit.split_once('@')?;
     Some(format!("{stem}@.{}", rest.rsplit_once('.')?.1))
 }

@@ -2,16 +2,20 @@
 //!
 //! Source: the properties in `org.freedesktop.systemd1(5)`, and their meaning in `systemd.exec(5)`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use cib_model::unit_name;
+use crm_host::guard::files::PERMITS;
 use nix::unistd::{Group, User};
 use zbus::OwnedVariant;
 
 use super::BOOTED;
+use super::parts::{self, Role};
 use super::protocol::{Activity, SERVICE, UNIT};
+use super::reconnect::is_interruption;
 use super::service::ExecCommand;
-use super::unit::{Unit, property};
+use super::unit::{Condition, Unit, property};
 
 /// Where systemd looks for a program that is not given by its path.
 const SEARCH_PATH: [&str; 6] =
@@ -26,14 +30,14 @@ const CREATED_DIRECTORIES: [(&str, &str); 5] = [
     ("ConfigurationDirectory", "/etc"),
 ];
 
+/// The settings of a sandbox whose paths must exist.
+const SANDBOX_PATHS: [&str; 5] =
+    ["ReadWritePaths", "ReadOnlyPaths", "InaccessiblePaths", "ExecPaths", "NoExecPaths"];
+
 /// Maximum number of required units that are examined.
 const REQUIRED_MAX: usize = 32;
 
 const MOUNT: &str = "org.freedesktop.systemd1.Mount";
-
-/// An element of `Conditions`: the setting, whether it is one of several alternatives, whether it is negated, its
-/// value, and the last result.
-type RawCondition = (String, bool, bool, String, i32);
 
 /// Something that a start would miss.
 pub(crate) struct Lack {
@@ -55,6 +59,15 @@ impl Findings {
         self.lacks.push(Lack { reason, path: Some(path.into()) });
     }
 
+    /// Allows for the files that `commands` may create, among the lacks from the position `first` on.
+    fn note_written_by(&mut self, commands: &[ExecCommand], first: usize) {
+        for path in self.lacks.iter().skip(first).filter_map(|lack| lack.path.as_ref()) {
+            if commands.iter().any(|command| may_write(command, path)) {
+                self.provided.push(path.clone());
+            }
+        }
+    }
+
     fn lacks_other(&mut self, reason: String) {
         self.lacks.push(Lack { reason, path: None });
     }
@@ -71,13 +84,26 @@ pub(crate) async fn examine(agent: &str) -> zbus::Result<Findings> {
         return Ok(findings);
     }
 
-    examine_required_units(&unit, &mut findings).await?;
     for list in ["Conditions", "Asserts"] {
         examine_conditions(get(&unit, UNIT, list).await?, &mut findings);
     }
-    if unit.id().await?.ends_with(".service") {
-        examine_account(&unit, &mut findings).await?;
-        examine_files(&unit, &mut findings).await?;
+    let mut needed = examine_own_needs(&unit, &mut findings).await?;
+
+    // A timer is of no use without its job, nor a wrapper without its workers.
+    let is_wrapper = parts::is_wrapper(&unit).await?;
+    for part in parts::of(&unit).await? {
+        if part.role == Role::Job || (part.role == Role::Worker && is_wrapper) {
+            needed.push(part.unit.name);
+        }
+    }
+
+    let mut seen = BTreeSet::from([unit.id().await?]);
+    while let Some(name) = needed.pop()
+        && seen.len() <= REQUIRED_MAX
+    {
+        if seen.insert(name.clone()) {
+            needed.extend(examine_needed_unit(&name, &mut findings).await?);
+        }
     }
     Ok(findings)
 }
@@ -89,42 +115,78 @@ where
     property(&unit.bus, &unit.path, interface, name).await?.try_into()
 }
 
-async fn examine_required_units(unit: &Unit, findings: &mut Findings) -> zbus::Result<()> {
-    let mut names = Vec::new();
-    for list in ["Requires", "Requisite", "BindsTo"] {
-        names.extend(get::<Vec<String>>(unit, UNIT, list).await?);
+/// A setting of a service that older releases of systemd lack.
+async fn get_if_known<T>(unit: &Unit, name: &'static str) -> zbus::Result<T>
+where
+    T: Default + TryFrom<OwnedVariant, Error = zbus::Error>,
+{
+    match get(unit, SERVICE, name).await {
+        Err(error) if !is_interruption(&error) => Ok(T::default()),
+        result => result,
     }
+}
+
+/// Examines a unit's account and files. Returns the units that it requires.
+async fn examine_own_needs(unit: &Unit, findings: &mut Findings) -> zbus::Result<Vec<String>> {
+    if unit.id().await?.ends_with(".service") {
+        examine_account(unit, findings).await?;
+        examine_files(unit, findings).await?;
+    }
+
+    let mut names = parts::related(unit, &["Requires", "Requisite", "BindsTo"]).await?;
     // Every service requires these, and they exist on a host that has booted.
     names.retain(|name| name != "sysinit.target" && name != "-.mount" && !name.ends_with(".slice"));
+    Ok(names)
+}
 
-    for name in names.iter().take(REQUIRED_MAX) {
-        let required = Unit::load(name).await?;
-        match required.load_state().await?.as_str() {
-            "not-found" => {
-                findings.lacks_other(format!("it requires {name}, which does not exist"))
-            }
-            // A masked unit that is still active satisfies the requirement.
-            state @ ("masked" | "bad-setting" | "error")
-                if required.activity().await? != Activity::Up =>
-            {
-                let reason = format!("it requires {name}, which systemd cannot load ({state})");
-                findings.lacks_other(reason);
-            }
-            "loaded" if name.ends_with(".mount") && required.activity().await? != Activity::Up => {
-                findings.provided.push(get::<String>(&required, MOUNT, "Where").await?.into());
-            }
-            _ => {}
-        }
+/// Examines a unit without which the resource cannot work. Returns the units that it requires in turn.
+async fn examine_needed_unit(name: &str, findings: &mut Findings) -> zbus::Result<Vec<String>> {
+    let unit = Unit::load(name).await?;
+    // Even a masked unit satisfies a requirement while it is active.
+    if unit.activity().await? == Activity::Up {
+        return Ok(Vec::new());
     }
-    Ok(())
+
+    match unit.load_state().await?.as_str() {
+        "not-found" => findings.lacks_other(format!("it requires {name}, which does not exist")),
+        state @ ("masked" | "bad-setting" | "error") => {
+            findings.lacks_other(format!("it requires {name}, which systemd cannot load ({state})"))
+        }
+        "loaded" if name.ends_with(".mount") => {
+            findings.provided.push(get::<String>(&unit, MOUNT, "Where").await?.into());
+        }
+        "loaded" => {
+            // systemd skips a unit whose condition fails, and that is no failure.
+            let mut own = Findings::default();
+            examine_conditions(get(&unit, UNIT, "Conditions").await?, &mut own);
+            if !own.lacks.is_empty() {
+                return Ok(Vec::new());
+            }
+
+            examine_conditions(get(&unit, UNIT, "Asserts").await?, &mut own);
+            let required = examine_own_needs(&unit, &mut own).await?;
+            findings.provided.extend(own.provided);
+            for Lack { reason, path } in own.lacks {
+                let reason = format!("it needs {name}, which cannot start: {reason}");
+                findings.lacks.push(Lack { reason, path });
+            }
+            return Ok(required);
+        }
+        _ => {}
+    }
+    Ok(Vec::new())
 }
 
 /// All plain conditions must hold, and one of the alternatives if there are any.
-fn examine_conditions(conditions: Vec<RawCondition>, findings: &mut Findings) {
+fn examine_conditions(conditions: Vec<Condition>, findings: &mut Findings) {
     let mut failed_alternatives = Vec::new();
     let mut may_have_alternative = false;
 
     for (setting, is_alternative, is_negated, value, _) in conditions {
+        // The cluster's start satisfies the condition of its own guard.
+        if value.starts_with(PERMITS) {
+            continue;
+        }
         if holds(&setting, &value) != Some(is_negated) {
             may_have_alternative |= is_alternative;
             continue;
@@ -211,6 +273,8 @@ async fn examine_files(unit: &Unit, findings: &mut Findings) -> zbus::Result<()>
         }
     }
 
+    examine_host_paths(unit, findings).await?;
+
     // With a root of its own, the service has other files than this host.
     for setting in ["RootDirectory", "RootImage"] {
         let root: String = get(unit, SERVICE, setting).await?;
@@ -223,30 +287,150 @@ async fn examine_files(unit: &Unit, findings: &mut Findings) -> zbus::Result<()>
         return Ok(());
     }
 
+    // A path with the prefix "-" is optional.
+    for setting in SANDBOX_PATHS {
+        for path in get_if_known::<Vec<String>>(unit, setting).await? {
+            let path = path.trim_start_matches('+');
+            if path.starts_with('/') && !Path::new(path).exists() {
+                findings.lacks_file(path, format!("{path} in its {setting} does not exist"));
+            }
+        }
+    }
+
     // An optional directory is reported with "!" before its path, and the user's home as "~".
     let directory: String = get(unit, SERVICE, "WorkingDirectory").await?;
     if directory.starts_with('/') && !Path::new(&directory).is_dir() {
         findings.lacks_file(&directory, format!("its WorkingDirectory {directory} does not exist"));
     }
 
-    for list in ["ExecStartPre", "ExecStart", "ExecStartPost"] {
-        for (program, words, is_optional, ..) in
-            get::<Vec<ExecCommand>>(unit, SERVICE, list).await?
-        {
-            if !is_optional {
-                examine_command(&program, &words, findings);
-            }
+    let mut search_path: Vec<String> = get_if_known(unit, "ExecSearchPath").await?;
+    if search_path.is_empty() {
+        search_path = SEARCH_PATH.map(str::to_owned).to_vec();
+    }
+    let commands = start_commands(unit).await?;
+    for (position, (program, words, is_optional, ..)) in commands.iter().enumerate() {
+        if !is_optional {
+            let known_lacks = findings.lacks.len();
+            examine_command(program, words, &search_path, findings);
+            findings.note_written_by(&commands[..position], known_lacks);
         }
     }
 
     if findings.lacks.len() > earlier_lacks {
+        findings.note_written_by(&preparing_commands(unit).await?, earlier_lacks);
         note_created_files(unit, findings).await?;
     }
     Ok(())
 }
 
-fn examine_command(program: &str, words: &[String], findings: &mut Findings) {
-    let mut found = SEARCH_PATH.iter().map(|directory| Path::new(directory).join(program));
+/// In the order in which they run.
+async fn start_commands(unit: &Unit) -> zbus::Result<Vec<ExecCommand>> {
+    let mut commands = Vec::new();
+    for list in ["ExecStartPre", "ExecStart", "ExecStartPost"] {
+        commands.extend(get::<Vec<ExecCommand>>(unit, SERVICE, list).await?);
+    }
+    Ok(commands)
+}
+
+/// The commands of the services that a unit's start would start too.
+async fn preparing_commands(unit: &Unit) -> zbus::Result<Vec<ExecCommand>> {
+    let names = parts::related(unit, &["Requires", "BindsTo", "Wants"]).await?;
+
+    let mut commands = Vec::new();
+    for name in names.iter().filter(|name| name.ends_with(".service")).take(REQUIRED_MAX) {
+        let other = Unit::load(name).await?;
+        if other.activity().await? != Activity::Up {
+            commands.extend(start_commands(&other).await?);
+        }
+    }
+    Ok(commands)
+}
+
+/// Whether a command may create a file: its arguments or its script name it, or the file cannot outlast a boot.
+fn may_write((program, words, ..): &ExecCommand, file: &Path) -> bool {
+    if ["/run", "/var/run", "/tmp", "/dev/shm"].iter().any(|place| file.starts_with(place)) {
+        return true;
+    }
+
+    let mut texts = Vec::from_iter(words.iter().skip(1).cloned());
+    let script = cib_model::known_agents::script_of(words);
+    for path in script.into_iter().chain([program.as_str()]).map(Path::new) {
+        let text = common_fs::read_lossy(path, common_fs::SETTINGS_MAX).unwrap_or_default();
+        if path != file && !text.contains('\0') {
+            texts.push(text);
+        }
+    }
+
+    // A command that only runs the file, as a test of the configuration does, does not create it.
+    let runs_it = Path::new(program) == file || script.is_some_and(|own| Path::new(own) == file);
+    !runs_it && texts.iter().any(|text| text.contains(&*file.to_string_lossy()))
+}
+
+/// The files that systemd itself opens on the host, before it enters the service's sandbox.
+async fn examine_host_paths(unit: &Unit, findings: &mut Findings) -> zbus::Result<()> {
+    for setting in ["BindPaths", "BindReadOnlyPaths"] {
+        let mounts: Vec<(String, String, bool, u64)> = get(unit, SERVICE, setting).await?;
+        for (source, _, is_optional, _) in mounts {
+            if !is_optional && !Path::new(&source).exists() {
+                findings.lacks_file(&source, format!("{source} in its {setting} does not exist"));
+            }
+        }
+    }
+
+    let defaults: Vec<(String, Vec<u8>)> = get_if_known(unit, "SetCredential").await?;
+    for setting in ["LoadCredential", "LoadCredentialEncrypted"] {
+        for (id, file) in get_if_known::<Vec<(String, String)>>(unit, setting).await? {
+            let has_default = defaults.iter().any(|(own, _)| *own == id);
+            if file.starts_with('/') && !has_default && !Path::new(&file).exists() {
+                findings.lacks_file(&file, format!("{file} in its {setting} does not exist"));
+            }
+        }
+    }
+
+    // systemd does not report the paths of the standard streams.
+    let mut files = vec![get::<String>(unit, UNIT, "FragmentPath").await?];
+    files.extend(unit.drop_in_paths().await?);
+    let read = |file: &String| {
+        common_fs::read_lossy(Path::new(file), common_fs::SETTINGS_MAX).unwrap_or_default()
+    };
+    for (setting, path) in stream_paths(&Vec::from_iter(files.iter().map(read)).join("\n")) {
+        if !path.exists() {
+            let reason = format!("{} in its {setting} does not exist", path.display());
+            findings.lacks_file(path, reason);
+        }
+    }
+    Ok(())
+}
+
+/// The file for the standard input, and the directories of the files for the output, in a unit's text.
+fn stream_paths(text: &str) -> Vec<(&str, &Path)> {
+    let mut last = BTreeMap::new();
+    for (key, value) in text.lines().filter_map(|line| line.split_once('=')) {
+        if matches!(key.trim(), "StandardInput" | "StandardOutput" | "StandardError") {
+            last.insert(key.trim(), value.trim());
+        }
+    }
+
+    let mut paths = Vec::new();
+    for (setting, value) in last {
+        let Some(("file" | "append" | "truncate", file)) = value.split_once(':') else { continue };
+        let file = Path::new(file);
+        let needed = if setting == "StandardInput" { Some(file) } else { file.parent() };
+        // Only systemd can expand a specifier.
+        if let Some(path) = needed.filter(|path| !path.to_string_lossy().contains('%')) {
+            paths.push((setting, path));
+        }
+    }
+    paths
+}
+
+fn examine_command(
+    program: &str,
+    words: &[String],
+    search_path: &[String],
+    findings: &mut Findings,
+) {
+    let mut found = search_path.iter().map(|directory| Path::new(directory).join(program));
     let path = found.find(|path| path.exists()).unwrap_or_else(|| PathBuf::from(program));
     if let Some(reason) = crate::programs::flaw(&path) {
         return findings.lacks_file(path, reason);
@@ -265,7 +449,8 @@ async fn note_created_files(unit: &Unit, findings: &mut Findings) -> zbus::Resul
         for name in get::<Vec<String>>(unit, SERVICE, setting).await? {
             let directory = Path::new(parent).join(name);
             // A new directory is empty, so it satisfies only the need for the directory itself.
-            findings.lacks.retain(|lack| lack.path.as_ref() != Some(&directory));
+            let is_created = |path: &PathBuf| directory.starts_with(path);
+            findings.lacks.retain(|lack| !lack.path.as_ref().is_some_and(is_created));
         }
     }
 
@@ -290,6 +475,33 @@ mod tests {
         let mut findings = Findings::default();
         examine_conditions(conditions.iter().map(parse).collect(), &mut findings);
         findings.lacks.into_iter().map(|lack| lack.reason).collect()
+    }
+
+    #[test]
+    fn the_condition_of_a_guard_is_no_need() {
+        assert!(unmet(&[&format!("ConditionPathExists={PERMITS}/web.service")]).is_empty());
+    }
+
+    #[test]
+    fn output_needs_a_directory_and_the_last_setting_counts() {
+        let text = "StandardOutput=append:/old/a\nStandardOutput = append:/log/%i\n\
+                    StandardError=file:/%h/b\nStandardInput=file:/in";
+        assert_eq!(
+            stream_paths(text),
+            [("StandardInput", Path::new("/in")), ("StandardOutput", Path::new("/log"))]
+        );
+    }
+
+    #[test]
+    fn a_command_may_create_the_files_that_it_names() {
+        let writes = |line: &str, file: &str| {
+            let words = Vec::from_iter(line.split(' ').map(str::to_owned));
+            may_write(&(words[0].clone(), words, false, 0, 0, 0, 0, 0, 0, 0), Path::new(file))
+        };
+        assert!(writes("/bin/cp /a /opt/run.sh", "/opt/run.sh"));
+        assert!(writes("/opt/generate", "/run/app.env"));
+        assert!(!writes("/bin/mkdir /opt/logs", "/opt/run.sh"));
+        assert!(!writes("/bin/sh /opt/run.sh --test", "/opt/run.sh"));
     }
 
     #[test]

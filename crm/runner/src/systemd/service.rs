@@ -34,7 +34,7 @@ const CLIENTS: [&str; 11] = [
 #[derive(Debug, Default)]
 pub(super) struct Service {
     is_oneshot: bool,
-    remains_after_exit: bool,
+    pub(super) remains_after_exit: bool,
     /// `None` for `infinity`.
     start_timeout: Option<Duration>,
     stop_timeout: Option<Duration>,
@@ -74,6 +74,19 @@ impl Service {
             abandons_processes: take::<String>(all, "KillMode")? == "none",
             control_group: take(all, "ControlGroup")?,
         }))
+    }
+
+    /// Whether it is inactive again once its commands have ended.
+    pub(super) fn is_task(&self) -> bool {
+        self.is_oneshot && !self.remains_after_exit
+    }
+
+    /// Whether it exists only to start and stop other units.
+    pub(super) fn does_nothing(&self) -> bool {
+        let mut commands = self.start.iter().chain(&self.stop).chain(&self.stop_post);
+        self.remains_after_exit
+            && self.start_helpers == 0
+            && commands.all(|(program, ..)| Path::new(program).ends_with("true"))
     }
 
     /// The longest that systemd lets a start take. Its timeout applies to each command.

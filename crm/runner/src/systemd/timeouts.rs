@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::BOOTED;
 use super::bus::Bus;
+use super::parts::{self, Role};
 use super::reconnect::until_answered;
 use super::service::{self, Service};
 use super::unit::{Unit, property};
@@ -46,13 +47,18 @@ async fn describe(name: &str) -> zbus::Result<Option<String>> {
         return Ok(None);
     }
 
-    let (start, stop) = match Service::read(&unit).await? {
-        Some(service) => (service.longest_start(), service.longest_stop()),
-        None => {
-            let both = job_timeout(&unit).await?;
-            (both, both)
+    let (mut start, mut stop) = own_timeouts(&unit).await?;
+    let longer = |one: Option<Duration>, other: Option<Duration>| Some(one?.max(other?));
+    for part in parts::of(&unit).await? {
+        let (part_start, part_stop) = own_timeouts(&part.unit).await?;
+        if part.role == Role::Worker {
+            start = longer(start, part_start);
         }
-    };
+        if part.role != Role::Trigger {
+            stop = longer(stop, part_stop);
+        }
+    }
+
     let text = |time: Option<Duration>| match time {
         Some(time) => format!("{}s", time.saturating_add(MARGIN).as_secs()),
         None => INFINITY.to_owned(),
@@ -63,6 +69,15 @@ async fn describe(name: &str) -> zbus::Result<Option<String>> {
         text(start),
         text(stop)
     )))
+}
+
+/// The longest start and stop of a unit without its parts.
+async fn own_timeouts(unit: &Unit) -> zbus::Result<(Option<Duration>, Option<Duration>)> {
+    if let Some(service) = Service::read(unit).await? {
+        return Ok((service.longest_start(), service.longest_stop()));
+    }
+    let both = job_timeout(unit).await?;
+    Ok((both, both))
 }
 
 /// The timeout of a unit that is not a service. Timers, paths and targets run no command, and have none.

@@ -2,10 +2,15 @@
 
 use std::sync::Arc;
 
+use crm_host::guard::files::PERMITS;
 use zbus::{OwnedObjectPath, OwnedVariant};
 
 use super::bus::Bus;
 use super::protocol::{Activity, MANAGER, MANAGER_PATH, PROPERTIES, SERVICE, UNIT};
+
+/// An element of `Conditions`: the setting, whether it is one of several alternatives, whether it is negated, its
+/// value, and the last result.
+pub(super) type Condition = (String, bool, bool, String, i32);
 
 /// A unit on one connection.
 pub(super) struct Unit {
@@ -48,6 +53,19 @@ impl Unit {
 
     pub(super) async fn drop_in_paths(&self) -> zbus::Result<Vec<String>> {
         property(&self.bus, &self.path, UNIT, "DropInPaths").await?.try_into()
+    }
+
+    /// Whether one of its own conditions has failed at its last start. That of a guard does not count.
+    pub(super) async fn is_skipped(&self) -> zbus::Result<bool> {
+        let conditions: Vec<Condition> =
+            property(&self.bus, &self.path, UNIT, "Conditions").await?.try_into()?;
+        let is_own = |value: &str| !value.starts_with(PERMITS);
+        let has_own = conditions.iter().any(|(.., value, _)| is_own(value));
+
+        // A reload forgets which of the conditions has failed.
+        let has_passed: bool =
+            property(&self.bus, &self.path, UNIT, "ConditionResult").await?.try_into()?;
+        Ok((has_own && !has_passed) || self.result().await.as_deref() == Some("exec-condition"))
     }
 
     /// How a service has last ended. Other types of units do not have this property.

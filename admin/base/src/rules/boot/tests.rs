@@ -71,9 +71,15 @@ fn an_enabled_unit_is_found_unless_it_may_run_everywhere() {
     assert_eq!(found(WEB, &files[1..]), "");
     assert_eq!(found(&format!("<clone id='c'>{WEB}</clone>"), &files), "");
     assert_eq!(found(WEB, &[files[0], ("etc/systemd/system/web.service", "-> /dev/null")]), "");
+}
 
-    let runtime = ("run/systemd/system/multi-user.target.wants/web.service", "");
-    assert_finds(WEB, &[runtime], "systemctl disable --runtime web.service");
+#[test]
+fn under_systemd_only_a_unit_without_a_guard_is_found() {
+    let runtime = |unit| format!("run/systemd/system/multi-user.target.wants/{unit}.service");
+    assert_eq!(found(WEB, &[(&runtime("web"), "")]), "");
+
+    let ssh = WEB.replace("web", "ssh");
+    assert_finds(&ssh, &[(&runtime("ssh"), "")], "systemctl disable --runtime ssh.service");
 }
 
 #[test]

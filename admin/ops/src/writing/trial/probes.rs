@@ -230,8 +230,16 @@ pub(super) fn try_new_resources(
     };
 
     let mut conclusions = Vec::new();
+    let mut unsuitable = BTreeSet::new();
     for ((node, probe), result) in probes.iter().zip(results) {
         match result {
+            Ok(outcome) if is_unsuitable_unit(probe, &outcome) => {
+                let id = base_name(&probe.operation.resource);
+                if unsuitable.insert(id) {
+                    let finding = Finding::new(Class::Impossible, outcome.reason);
+                    review.refusals.push(finding.in_resource(id));
+                }
+            }
             Ok(outcome) => conclusions.push((node.as_str(), probe, Conclusion::of(&outcome))),
             Err(silence) => _ = silent.insert(node.clone(), silence),
         }
@@ -247,6 +255,13 @@ pub(super) fn try_new_resources(
         review.warnings.push(Finding::new(Class::Doubtful, what));
     }
     Ok(())
+}
+
+/// Whether a node has found that a unit's state would say nothing about its service.
+fn is_unsuitable_unit(probe: &Probe, outcome: &Outcome) -> bool {
+    probe.operation.agent.may_be_unit()
+        && outcome.code == code::NOT_CONFIGURED
+        && !outcome.reason.is_empty()
 }
 
 fn judge_new_resources(review: &mut Review, conclusions: &[(&str, &Probe, Conclusion)]) {
