@@ -74,7 +74,9 @@ fn only_the_cluster_starts_a_unit() {
     let began = "systemctl show --value -p ExecMainStartTimestampMonotonic web";
     assert_eq!(cluster.sh("node2", began).unwrap(), "0\n");
 
-    // The permit moves with the resource.
+    // The permit moves with the resource, also to a node whose /run is full.
+    let fill = "mount -o remount,size=32m /run && { cat /dev/zero >/run/filler || true; }";
+    cluster.sh("node2", fill).unwrap();
     cluster.must("node1", "resource move site node2 --wait");
     assert_eq!(wait_placed(&cluster, "web"), ("node2", "node1"));
     assert!(!starts_by_hand(&cluster, "node1", "web"));
@@ -248,6 +250,8 @@ fn the_needs_of_a_unit_are_judged_as_systemd_would() {
     let units = Vec::from_iter(all.map(|(name, text)| (*name, text.as_str())));
     let cluster = start(lab("needs", &units));
 
+    cluster.must("node1", "resource defaults resource-stickiness=100");
+
     // A stand-in runs on the first node, so that only the second one has these needs.
     for (name, _) in unable.iter().chain(&able) {
         let text = if name.ends_with(".timer") { "[Timer]\nOnActiveSec=1h\n" } else { SLEEPER };
@@ -261,17 +265,12 @@ fn the_needs_of_a_unit_are_judged_as_systemd_would() {
     }
     cluster.settle();
 
-    let mut said = String::new();
-    cluster.wait("exactly the units that cannot start are reported", || {
-        said = cluster.sh("node1", "systole check --recheck 2>&1 || true").unwrap();
-        let is_reported = |name: &str| {
-            let mut lines = said.lines().filter(|line| line.contains(name));
-            lines.any(|line| line.contains("does not exist") && !line.contains("may appear"))
-        };
-        unable.iter().all(|(name, _)| is_reported(name))
-            && !able.iter().any(|(name, _)| is_reported(name))
+    cluster.wait("only the units that cannot start have nowhere to fail over", || {
+        let said = cluster.sh("node1", "systole readiness --check 2>&1 || true").unwrap();
+        let has_no_place = |name: &str| said.contains(&format!("{name}: nowhere to fail over"));
+        unable.iter().all(|(name, _)| has_no_place(name))
+            && able.iter().all(|(name, _)| said.contains(name) && !has_no_place(name))
     });
-    assert!(!said.contains(PERMITS), "{said}");
 }
 
 #[test]
@@ -291,6 +290,7 @@ fn the_unit_beside_a_stock_agent_starts_only_through_the_agent() {
         "systemctl is-active nfs-server",
     );
     let lab = lab("beside", &[("nfs-server.service", SLEEPER), ("redis-server.service", SLEEPER)])
+        .link(format!("{UNITS}/nfs-kernel-server.service"), "nfs-server.service")
         .persistent(directory)
         .content(directory.join("nfsserver"), through_unit)
         .content(directory.join("redis"), agent("touch /run/r", "rm -f /run/r", "test -e /run/r"));
@@ -313,4 +313,37 @@ fn the_unit_beside_a_stock_agent_starts_only_through_the_agent() {
     cluster.must(active, &format!("resource move both {passive} --wait"));
     assert_eq!(wait_placed(&cluster, "nfs-server").0, passive);
     assert!(!starts_by_hand(&cluster, active, "nfs-server"));
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn debians_postgresql_is_recovered_through_its_wrapper() {
+    // The lab runs no generators, so the link is made here.
+    let instance = "postgresql@15-main.service";
+    let lab = Lab::cluster("postgresql", 2)
+        .systemd_on(Path::new("/var/cache/systole-tests/services"), "")
+        .link(
+            format!("{UNITS}/postgresql.service.wants/{instance}"),
+            "/usr/lib/systemd/system/postgresql@.service",
+        );
+    let cluster = start(lab);
+
+    // The class `service` uses the init script, which passes its work to the unit.
+    for class in ["systemd", "service"] {
+        cluster.must("node1", &format!("resource create pg {class}:postgresql"));
+        let (active, passive) = wait_placed(&cluster, instance);
+        let answers = |node: &str| cluster.sh(node, "pg_isready").is_ok();
+        cluster.wait("the server answers", || answers(active));
+
+        cluster.sh(active, &format!("systemctl kill --signal=KILL {instance}")).unwrap();
+        cluster.wait("the server is gone", || !answers(active));
+        cluster.wait("the server answers again", || answers(active));
+        cluster.settle();
+
+        wait_guard(&cluster, passive, instance, true);
+        cluster.sh(passive, "systemctl restart postgresql").unwrap();
+        assert!(!answers(passive));
+        cluster.must("node1", "resource delete pg");
+        cluster.wait("the server has stopped", || !answers(active));
+    }
 }

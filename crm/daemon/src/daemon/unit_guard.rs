@@ -16,6 +16,8 @@ use crate::clock::wall_ms;
 const RUN_DIR: &str = "/run/systole";
 /// How soon the main loop asks again while the configuration is being read.
 const POLL: Duration = Duration::from_millis(50);
+/// Minimum interval between reads of the configuration, which are slow if it is large.
+const READ_EVERY: Duration = Duration::from_millis(250);
 /// A rule with a date can begin or end a maintenance without a change of the configuration.
 const RULES_EVERY: Duration = Duration::from_secs(60);
 
@@ -27,6 +29,7 @@ pub(super) struct UnitGuard {
     /// Whether the node is being stopped for its removal. It loses its attributes when it leaves.
     is_being_removed: bool,
     read_at: Instant,
+    rules_checked_at: Instant,
     reading: Option<JoinHandle<()>>,
 }
 
@@ -38,6 +41,7 @@ impl UnitGuard {
             maintenance: None,
             is_being_removed: false,
             read_at: Instant::now(),
+            rules_checked_at: Instant::now(),
             reading: None,
         }
     }
@@ -58,8 +62,8 @@ impl UnitGuard {
             self.maintenance = maintenance.map(str::to_owned);
             self.is_outdated = true;
         }
-        if self.read_at.elapsed() >= RULES_EVERY {
-            self.read_at = Instant::now();
+        if self.rules_checked_at.elapsed() >= RULES_EVERY {
+            self.rules_checked_at = Instant::now();
             self.is_outdated |= cib_model::has_rules(node.cib().root());
         }
 
@@ -67,10 +71,12 @@ impl UnitGuard {
         if !self.is_outdated || !node.is_synced() || node.awaits_cib() {
             return None;
         }
-        if self.reading.as_ref().is_some_and(|task| !task.is_finished()) {
+        let is_reading = self.reading.as_ref().is_some_and(|task| !task.is_finished());
+        if is_reading || self.read_at.elapsed() < READ_EVERY {
             return Some(POLL);
         }
         self.is_outdated = false;
+        self.read_at = Instant::now();
 
         let cib = node.snapshot();
         let name = node.name().to_owned();
