@@ -58,6 +58,9 @@ pub struct Column {
     /// The ids of primitives and bundles. While nothing runs, there is one column without any, for a service that could run
     /// on every node.
     pub services: Vec<String>,
+    /// The names that the title stands for.
+    #[serde(skip)]
+    names: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -317,7 +320,8 @@ impl Table {
         let other_lines = 2 * self.causes.len()
             + 2 * usize::from(self.caveat.is_some())
             + 2
-            + usize::from(self.drill.is_some());
+            + usize::from(self.drill.is_some())
+            + self.columns.iter().take(COLUMNS_MAX).filter_map(Column::legend).count();
         let tables = (LINES_MAX.saturating_sub(other_lines) / table_lines).clamp(1, TABLES_MAX);
         0..self.columns.len().min(COLUMNS_MAX * tables)
     }
@@ -329,6 +333,7 @@ impl Table {
             remarks.push(UNPROVEN.to_owned());
         }
         remarks.extend(self.drill.clone());
+        remarks.extend(self.columns[self.shown_columns()].iter().filter_map(Column::legend));
 
         let omitted = self.columns[self.shown_columns().end..].iter();
         let count: usize = omitted.map(|column| column.services.len()).sum();
@@ -354,6 +359,16 @@ impl Table {
             writeln!(f, "{line}")?;
         }
         Ok(())
+    }
+}
+
+impl Column {
+    /// Names the services behind an abridged title, unless they are too many for a line.
+    fn legend(&self) -> Option<String> {
+        const LEGEND_MAX: usize = 100;
+
+        let legend = format!("'{}' is {}.", self.title, joined(&self.names, "and"));
+        (self.names.len() > NAMES_MAX && legend.len() <= LEGEND_MAX).then_some(legend)
     }
 }
 
@@ -672,7 +687,7 @@ impl<'a> Names<'_, 'a> {
     fn column(&self, positions: &[usize]) -> Column {
         let names = self.known_as(positions);
         let title = if names.is_empty() { "a service".to_owned() } else { abridged(&names, "and") };
-        Column { title, services: self.ids(positions) }
+        Column { title, services: self.ids(positions), names }
     }
 
     /// The services that a note concerns, as a sentence. If those are nearly all, it names the others.

@@ -126,7 +126,7 @@ fn a_recovery_is_proven_only_if_all_that_it_needs_has_served_there() {
 
     let table = started(&all, Finding::Served);
     assert_eq!((table.columns.len(), table.rows[0].cells[0].started_ms), (1, Some(1)), "{table}");
-    assert!(table.remarks().is_empty(), "{table}");
+    assert_eq!(table.remarks(), ["'db and 2 more' is db, app and mail."], "{table}");
 }
 
 #[test]
