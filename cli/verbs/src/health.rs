@@ -67,6 +67,7 @@ mod tests {
         let name = || "a".to_owned();
         for remedy in [
             Command::CleanUp { resource: name() },
+            Command::CleanUpRepaired { resource: name() },
             Command::CleanUpNode { node: name() },
             Command::Manage { resource: name() },
             Command::Monitor { resource: name(), is_promoted: true, is_disabled: true },

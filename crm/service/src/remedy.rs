@@ -70,6 +70,10 @@ pub enum Command {
     CleanUp {
         resource: String,
     },
+    /// Also ends the record of failed starts, which outlasts a plain cleanup.
+    CleanUpRepaired {
+        resource: String,
+    },
     CleanUpNode {
         node: String,
     },
@@ -132,6 +136,9 @@ impl Command {
         };
         match self {
             Command::CleanUp { resource } => systole(&["resource", "cleanup", resource]),
+            Command::CleanUpRepaired { resource } => {
+                systole(&["resource", "cleanup", resource, "--repaired"])
+            }
             Command::CleanUpNode { node } => systole(&["resource", "cleanup", "--node", node]),
             Command::Manage { resource } => systole(&["resource", "manage", resource]),
             Command::Monitor { resource, is_promoted, is_disabled } => {

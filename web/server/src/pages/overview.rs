@@ -63,7 +63,9 @@ impl ProblemEntry {
 fn remedy_button(command: &Command, rights: &Rights) -> Option<(String, &'static str)> {
     let may_change_nodes = rights.may_change("nodes", None);
     let (list, name, action, label) = match command {
-        Command::CleanUp { resource } if rights.may_clean_up(resource) => {
+        Command::CleanUp { resource } | Command::CleanUpRepaired { resource }
+            if rights.may_clean_up(resource) =>
+        {
             ("resources", resource, "clean-up", "Clear failures")
         }
         Command::Manage { resource } if rights.may_change("resources", Some(resource)) => {

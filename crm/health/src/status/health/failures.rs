@@ -45,6 +45,8 @@ struct Fault<'a> {
     defect: Option<Defect>,
     nodes: Vec<&'a str>,
     latest_s: Option<i64>,
+    /// Whether it is a failed start of a resource without instances.
+    is_plain_start: bool,
 }
 
 /// By the id of the primitive.
@@ -62,10 +64,21 @@ impl Fault<'_> {
         }
     }
 
+    /// `check` holds a failed start against its node until the cause is declared repaired. For a database, that would
+    /// also dismiss the report of lost data.
+    fn cleanup(&self, id: &str) -> Command {
+        let resource = id.to_owned();
+        if self.is_plain_start {
+            Command::CleanUpRepaired { resource }
+        } else {
+            Command::CleanUp { resource }
+        }
+    }
+
     fn remedy_for_defect(&self, id: &str) -> Option<Remedy> {
         let Defect { node, remedy, .. } = self.defect.as_ref()?;
         let lead = format!("On {node}, {remedy}, and run");
-        Some(Remedy::after_repair(&lead, Command::CleanUp { resource: id.to_owned() }))
+        Some(Remedy::after_repair(&lead, self.cleanup(id)))
     }
 
     /// The remedy if the cluster is waiting for the hosts.
@@ -182,6 +195,10 @@ fn faults<'a>(status: &'a Status, waits: &Waits<'a>) -> Faults<'a> {
     let given_up: BTreeSet<&str> =
         fatal.filter_map(|failure| Some(base_name(parse_op_key(&failure.operation)?.0))).collect();
 
+    let plain = status.resources.iter().filter(|top| top.instances.is_none());
+    let plain: BTreeSet<&str> =
+        plain.flat_map(|top| top.leaves()).map(|leaf| leaf.id.as_str()).collect();
+
     let mut found = Faults::new();
     for failure in &status.failures {
         let Some((id, action, _)) = parse_op_key(&failure.operation) else { continue };
@@ -215,6 +232,7 @@ fn faults<'a>(status: &'a Status, waits: &Waits<'a>) -> Faults<'a> {
                 defect: waits.defects.get(&(id, node)).cloned(),
                 nodes: vec![node],
                 latest_s: failure.at_s,
+                is_plain_start: action == "start" && plain.contains(id),
             }),
         }
     }
@@ -264,10 +282,10 @@ fn explain(problem: &mut Problem, resource: &Resource, faults: &mut Faults<'_>) 
 
     if problem.code != Code::ResourceBlocked {
         let repair = || {
-            Remedy::after_repair(
-                "Repair the cause, and run",
-                Command::CleanUp { resource: id.clone() },
-            )
+            let start = causes.iter().find(|fault| fault.is_plain_start);
+            let plain = || Command::CleanUp { resource: id.clone() };
+            let command = start.map_or_else(plain, |fault| fault.cleanup(id));
+            Remedy::after_repair("Repair the cause, and run", command)
         };
         let revival = causes.iter().find_map(|fault| fault.remedy_for_restart_limit(id));
         let provision = causes.iter().find_map(Fault::remedy_for_lack);
@@ -285,7 +303,7 @@ fn by_itself(id: &str, fault: &Fault<'_>, has_moved: bool) -> Problem {
         None => {
             let cleanup = || {
                 let resource = if mutant(Mutant::WrongCleanup) { fault.nodes[0] } else { id };
-                let command = Command::CleanUp { resource: resource.to_owned() };
+                let command = fault.cleanup(resource);
                 match fault.action {
                     _ if has_moved => Remedy::after_repair("Repair the cause, and run", command)
                         .followed_by(&format!("; {id} may then move back, which interrupts it")),

@@ -103,7 +103,7 @@ impl Past {
         self.world.trace(|| format!("remedy: {command}"));
         let change = |operation| Request::Cib { operation, force: false };
         let request = match command {
-            Command::CleanUp { resource } => {
+            Command::CleanUp { resource } | Command::CleanUpRepaired { resource } => {
                 Request::ForgetResource { node: None, resource: Some(resource.clone()) }
             }
             Command::Manage { resource } => meta(resource, "is-managed", "true"),
@@ -134,7 +134,10 @@ impl Past {
         }
 
         // The other commands let the cluster catch up with what it was told meanwhile, and so does a constraint.
-        if is_at_rest && !has_preferences && matches!(command, Command::CleanUp { .. }) {
+        if is_at_rest
+            && !has_preferences
+            && matches!(command, Command::CleanUp { .. } | Command::CleanUpRepaired { .. })
+        {
             for _ in 0..20 {
                 self.world.spend(20, 20);
                 if self.world.regrouped == regrouped
