@@ -252,6 +252,7 @@ pub struct Invitation {
     pub token: Token,
     guests: Receiver<(Channel, Host)>,
     over: Arc<AtomicBool>,
+    is_used: Arc<AtomicBool>,
 }
 
 /// How many nodes may use a token.
@@ -271,10 +272,17 @@ impl Invitation {
         let (sender, guests) = sync_channel(QUEUED_NODES_MAX);
         let over = Arc::new(AtomicBool::new(false));
         let ended = Arc::clone(&over);
+        let is_used = Arc::new(AtomicBool::new(false));
+        let used = Arc::clone(&is_used);
         std::thread::Builder::new()
             .name("invitation".into())
-            .spawn(move || listen(&listener, secret, expected, &sender, &ended))?;
-        Ok(Invitation { token, guests, over })
+            .spawn(move || listen(&listener, secret, expected, &sender, &ended, &used))?;
+        Ok(Invitation { token, guests, over, is_used })
+    }
+
+    /// Lets the token be used once more, after its node has failed to join.
+    pub fn renew(&self) {
+        self.is_used.store(false, Ordering::Release);
     }
 
     /// Waits for a new node.
@@ -320,7 +328,8 @@ fn listen(
     secret: [u8; 32],
     expected: TokenUses,
     guests: &SyncSender<(Channel, Host)>,
-    over: &Arc<AtomicBool>,
+    over: &AtomicBool,
+    is_used: &Arc<AtomicBool>,
 ) {
     let unauthenticated = Arc::new(UnauthenticatedPeers::default());
     for stream in listener.incoming() {
@@ -329,15 +338,16 @@ fn listen(
         }
         let Ok(stream) = stream else { continue };
         let Ok(from) = stream.peer_addr().map(|from| from.ip()) else { continue };
-        if !unauthenticated.admit(from) {
+        if is_used.load(Ordering::Acquire) || !unauthenticated.admit(from) {
             continue;
         }
-        let (guests, over) = (guests.clone(), Arc::clone(over));
+        let guests = guests.clone();
+        let is_used = Arc::clone(is_used);
         let unauthenticated = Arc::clone(&unauthenticated);
         std::thread::spawn(move || {
             // A single-node token is consumed by the first peer that authenticates.
             if let Ok(guest) = Channel::accept(stream, &secret)
-                && (expected == TokenUses::Many || !over.swap(true, Ordering::AcqRel))
+                && (expected == TokenUses::Many || !is_used.swap(true, Ordering::AcqRel))
             {
                 // If the receiver is gone or the queue is full, the connection is closed.
                 let _ = guests.try_send(guest);
@@ -357,6 +367,18 @@ mod tests {
 
     fn soon() -> Instant {
         Instant::now() + Duration::from_secs(20)
+    }
+
+    #[test]
+    fn a_used_token_works_again_only_after_a_renewal() {
+        let invitation = open();
+        let _first = Channel::connect(&invitation.token).unwrap();
+        assert!(invitation.wait(soon()).is_some());
+        assert!(Channel::connect(&invitation.token).is_err());
+
+        invitation.renew();
+        let _second = Channel::connect(&invitation.token).unwrap();
+        assert!(invitation.wait(soon()).is_some());
     }
 
     #[test]

@@ -57,7 +57,7 @@ struct Offer {
 #[derive(Debug)]
 pub struct Declined {
     name: String,
-    reason: String,
+    pub reason: String,
 }
 
 impl std::fmt::Display for Declined {

@@ -245,23 +245,23 @@ fn invite_fourth(cluster: &Cluster) -> String {
 fn a_host_that_runs_a_managed_service_joins_only_by_force() {
     let cluster = three_of_four("join-trial");
     cluster.sh("node4", &format!("ip address add {VIP}/24 dev eth0")).unwrap();
-    let join = |options: &str| {
-        let token = invite_fourth(&cluster);
+    let token = invite_fourth(&cluster);
+    let join = |options: &str, member_says: &str| {
         let said = cluster
             .sh("node4", &format!("echo {token} | systole cluster join {options} 2>&1; true"));
-        cluster.wait("the invitation ends", || {
-            cluster.sh("node1", "cat /run/add").unwrap().contains("status ")
+        cluster.wait(member_says, || {
+            cluster.sh("node1", "cat /run/add").unwrap().contains(member_says)
         });
         said.unwrap()
     };
 
     let objection = "vip (ocf:systole:vip) is running on this host";
-    let refusal = join("");
+    let refusal = join("", "with the same token");
     assert!(refusal.contains(objection) && refusal.contains("--force"), "{refusal}");
     cluster.sh("node4", &format!("test ! -e {CONF}")).unwrap();
     assert!(!cluster.sh("node2", &format!("cat {CONF}")).unwrap().contains("node4"));
 
-    let forced = join("--force");
+    let forced = join("--force", "status 0");
     assert!(forced.contains(objection) && forced.contains("configured as node4"), "{forced}");
 }
 

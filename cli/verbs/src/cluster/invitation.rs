@@ -33,6 +33,11 @@ pub(super) struct InvitationOptions {
 impl InvitationOptions {
     /// Prints a token, and waits until the new node has connected with it.
     pub(super) fn wait(&self, session: &mut Session, name: &str) -> anyhow::Result<Channel> {
+        self.invite(session, name)?.wait()
+    }
+
+    /// Prints a token.
+    pub(super) fn invite(&self, session: &mut Session, name: &str) -> anyhow::Result<Invited> {
         let invitation = open(session, self.port, TokenUses::One)?;
         let minutes = self.expires;
         match session.json {
@@ -42,7 +47,7 @@ impl InvitationOptions {
                 invitation.token
             ),
         }
-        self.accept(&invitation, &Logins::none())
+        Ok(Invited { invitation, until: self.expiry() })
     }
 
     /// Like [`InvitationOptions::wait`], but enters the token over ssh.
@@ -54,13 +59,34 @@ impl InvitationOptions {
             &invitation,
             session.json,
         );
-        self.accept(&invitation, &logins)
+        Invited { invitation, until: self.expiry() }.accept(&logins)
     }
 
-    fn accept(&self, invitation: &Invitation, logins: &Logins) -> anyhow::Result<Channel> {
-        let until = Instant::now() + Duration::from_secs(60 * self.expires);
+    fn expiry(&self) -> Instant {
+        Instant::now() + Duration::from_secs(60 * self.expires)
+    }
+}
+
+/// A token that has been handed out.
+pub(super) struct Invited {
+    invitation: Invitation,
+    until: Instant,
+}
+
+impl Invited {
+    /// Waits until a host has connected with the token.
+    pub(super) fn wait(&self) -> anyhow::Result<Channel> {
+        self.accept(&Logins::none())
+    }
+
+    /// See [`Invitation::renew`]. The token expires as before.
+    pub(super) fn renew(&self) {
+        self.invitation.renew();
+    }
+
+    fn accept(&self, logins: &Logins) -> anyhow::Result<Channel> {
         let (channel, _) = logins
-            .wait(invitation, until)?
+            .wait(&self.invitation, self.until)?
             .context("the token has expired, and nothing was changed; run the command again")?;
         Ok(channel)
     }

@@ -122,7 +122,7 @@ fn ensure_harmless(resource_probes: &[Probe], is_forced: bool, json: bool) -> an
     }
     ensure!(
         trial.objections.is_empty(),
-        "{}\nThis host was not changed. The token is used up, so invite it again; with that token, 'systole cluster \
+        "{}\nThis host was not changed. The token works again while the member still waits; 'systole cluster \
          join --force' joins anyway",
         trial.objections.join("\n")
     );

@@ -135,13 +135,41 @@ fn add(session: &mut Session, verb: &Add) -> anyhow::Result<()> {
     let file = Path::new(CONF);
     // Validate now, so that errors are reported here and not on the joining node.
     let (_, is_new) = text_with(file, &node)?;
-    let mut guest = verb.offer.wait(session, &node.name)?;
+    let invited = verb.offer.invite(session, &node.name)?;
+
+    while let Err(error) = admit(session, verb, &node, invited.wait()?, is_new) {
+        // A program that reads the token as JSON does not correct the host and try again.
+        let declined = error.downcast_ref::<join::Declined>();
+        let Some(declined) = declined.filter(|_| !session.json) else {
+            return Err(error);
+        };
+        invited.renew();
+        session.warn(&format!("{} could not join: {}", node.name, declined.reason));
+        outln!("Correct that, and join again with the same token. Ctrl-C ends the invitation.");
+    }
+
+    let text = format!(
+        "{} received its files. It becomes a member once its daemon is started.",
+        node.name
+    );
+    print_done(session.json, "configured", &[&node.name], &text);
+    Ok(())
+}
+
+/// Configures a node that has connected, and sends it its files.
+fn admit(
+    session: &mut Session,
+    verb: &Add,
+    node: &NewNode,
+    mut guest: admin_bootstrap::invitation::Channel,
+    is_new: bool,
+) -> anyhow::Result<()> {
     let resource_probes =
         if node.votes_only { Vec::new() } else { probes::for_new_node(session, &node.name)? };
 
     // The joining node is told the result, also if it is an error.
     let granted =
-        configure_node(session, verb, &node).and_then(|text| join::grant(&node.name, text));
+        configure_node(session, verb, node).and_then(|text| join::grant(&node.name, text));
     if let Err(error) = join::send_grant(&mut guest, granted, resource_probes) {
         // The vote of a node that never comes would count against the quorum.
         if is_new
@@ -156,12 +184,6 @@ fn add(session: &mut Session, verb: &Add) -> anyhow::Result<()> {
         }
         return Err(error);
     }
-
-    let text = format!(
-        "{} received its files. It becomes a member once its daemon is started.",
-        node.name
-    );
-    print_done(session.json, "configured", &[&node.name], &text);
     Ok(())
 }
 
