@@ -28,6 +28,7 @@ pub(crate) mod params;
 mod passed_secrets;
 mod references;
 mod resources;
+mod servers;
 mod settings;
 mod sites;
 mod storage;
@@ -71,6 +72,7 @@ pub const RULES: &[Rule] = &[
     // What Pacemaker accepts, but does not work as it is written
     rule("tags", references::missing_tag_members),
     rule("settings", settings::check),
+    rule("servers", servers::check),
     rule("quorum-policy", settings::quorum_policy),
     rule("conditions", conditions::check),
     rule("clone-options", resources::check),

@@ -8,4 +8,5 @@ pub mod intervention;
 pub mod objections;
 pub mod quorum;
 pub mod reboot;
+pub mod reload;
 pub mod update;

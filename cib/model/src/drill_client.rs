@@ -31,6 +31,8 @@ pub mod parameter {
     pub const PORT: &str = "drill_port";
     /// `address`, `tcp` or `http`.
     pub const PROTOCOL: &str = "drill_protocol";
+    /// The whole [`Request`](crate::server_check::Request) as JSON. Without it, the two above stand for one.
+    pub const REQUEST: &str = "drill_request";
     pub const COMMAND: &str = "drill_command";
 }
 
@@ -56,6 +58,8 @@ pub struct Measurement {
     pub lag_ms: u64,
     /// Its last error, if it was not served in the end. The last outage has then not ended.
     pub unserved: Option<String>,
+    /// Whether its last reply was a success in the server's protocol, and not only an open port or an error.
+    pub is_answered: bool,
     /// For a client that writes.
     pub commits: Option<Commits>,
     /// Why those could not be read back.

@@ -19,9 +19,6 @@ pub struct KnownAgent {
     pub program: Option<&'static str>,
     /// The parameter that names a file that it needs.
     pub file: Option<&'static str>,
-    /// The paths of a program that tests the syntax of the configuration with `-t`, or with `-t -f FILE`. A wrapper that
-    /// sets the distribution's environment comes before the server itself.
-    pub syntax_test: &'static [&'static str],
     /// The services under which distributions start the same program.
     pub services: &'static [&'static str],
     pub dangers: &'static [Danger],
@@ -137,7 +134,6 @@ const UNKNOWN: KnownAgent = KnownAgent {
     validates_read_only: false,
     program: None,
     file: None,
-    syntax_test: &[],
     services: &[],
     dangers: &[],
     rejoining: Rejoining::Unknown,
@@ -248,7 +244,6 @@ const AGENTS: &[KnownAgent] = {
         KnownAgent {
             program: Some("httpd"),
             file: Some("configfile"),
-            syntax_test: crate::syntax_tests::APACHE,
             ..validating(daemon("apache", &["apache2", "httpd"]))
         },
         KnownAgent {

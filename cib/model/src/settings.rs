@@ -82,6 +82,14 @@ pub const META: &[OptionDef] = &[
     ),
     option("readiness-check", "auto", Check::OneOf(&["auto", "validate", "basic", "none"]))
         .about(Part::Controller, "How nodes check that they could take over the resource"),
+    plain("check").about(
+        Part::Controller,
+        "URL or command with which the service must answer, as part of its start and its monitor",
+    ),
+    plain("files").about(
+        Part::Controller,
+        "Files and directories, separated by commas, that are kept the same on all nodes",
+    ),
     option("container-attribute-target", "", Check::OneOf(&["host", "container"])).without_default().about(
         Part::Scheduler,
         "Whether resources in a container use the node attributes of the container or of its host",

@@ -4,6 +4,7 @@
 //! [`admin_ops::configure::resource`]. Many verbs accept a tag in place of a resource, and then apply to its members.
 
 pub(crate) mod logs;
+mod reload;
 mod show;
 mod timeouts;
 
@@ -176,6 +177,18 @@ pub(crate) enum Verb {
         #[arg(long)]
         rolling: bool,
     },
+    /// Have a running service read its edited files, without stopping it
+    ///
+    /// The files in its setting `files` are tested on each node and copied, the service is reloaded, and its
+    /// check is asked. After a failure, the former files are back, and the edited ones are saved. A unit that
+    /// cannot reload is restarted if its files have changed.
+    Reload {
+        /// Resource name; a group or clone includes its members
+        id: String,
+        /// Copy the files of this node, even over edits on others
+        #[arg(long, value_name = "NODE")]
+        from: Option<String>,
+    },
     /// Temporarily protect a resource from planned interruptions on its current nodes
     ///
     /// Until the hold expires, changes that would stop, move or demote the resource there are refused, or
@@ -239,8 +252,8 @@ pub(crate) enum Verb {
         /// Only on this node
         #[arg(long)]
         node: Option<String>,
-        /// The damage is repaired: 'check' no longer counts failed starts against the node, and what the named
-        /// database has lost in failovers is dismissed
+        /// The damage is repaired: 'check' no longer counts failed starts or differing files against the node,
+        /// and what the named database has lost in failovers is dismissed
         #[arg(long)]
         repaired: bool,
     },
@@ -469,6 +482,7 @@ pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
                 restart(session, ids, timeout)
             }
         }
+        Verb::Reload { id, from } => reload::run(session, &id, from.as_deref()),
         Verb::Hold { id, period, reason } => begin_hold(session, &id, &period, &reason),
         Verb::Release { id } => {
             for id in resource::untagged(&session.cib()?, std::slice::from_ref(&id)) {

@@ -1,4 +1,4 @@
-//! The kernel's tables of TCP sockets. Source: `proc_net(5)`.
+//! The kernel's tables of TCP and UDP sockets. Source: `proc_net(5)`.
 //!
 //! A busy server has many thousands, so the tables are read line by line.
 
@@ -28,8 +28,17 @@ pub struct TcpSocket {
 
 /// The sockets of this network namespace. The tables are not read atomically.
 pub fn tcp() -> impl Iterator<Item = TcpSocket> {
+    read(["/proc/net/tcp", "/proc/net/tcp6"])
+}
+
+/// The same for UDP, whose tables have the same columns.
+pub fn udp() -> impl Iterator<Item = TcpSocket> {
+    read(["/proc/net/udp", "/proc/net/udp6"])
+}
+
+fn read(tables: [&'static str; 2]) -> impl Iterator<Item = TcpSocket> {
     // A kernel without IPv6 lacks the second table.
-    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().flat_map(File::open);
+    let tables = tables.into_iter().flat_map(File::open);
     let lines = tables.flat_map(|table| BufReader::new(table).lines().map_while(Result::ok));
     lines.filter_map(|line| parse(&line))
 }

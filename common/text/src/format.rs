@@ -45,6 +45,14 @@ pub fn approximate_duration(seconds: i64) -> String {
     }
 }
 
+/// `a`, `a and b`, or `a, b and c`.
+pub fn listed(words: &[String]) -> String {
+    match words {
+        [most @ .., last] if !most.is_empty() => format!("{} and {last}", most.join(", ")),
+        _ => words.concat(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 pub mod certificate;
+pub mod unverified;
 pub mod validity;
 
 use std::fmt::Display;

@@ -152,7 +152,7 @@ pub struct HostQuestion {
     pub claimed: Vec<(IpAddr, Option<String>)>,
     /// Can a server listen on these addresses?
     pub published: Vec<IpAddr>,
-    /// On which TCP ports does it listen?
+    /// On which ports does it listen?
     pub wants_listeners: bool,
     /// May the watchdog that `auto` selects be relied on without an order?
     pub wants_watchdog_doubt: bool,
@@ -172,13 +172,12 @@ pub struct HostAnswer {
     pub taken: Vec<(IpAddr, String)>,
     /// The published addresses that the host lacks.
     pub lacking: Vec<IpAddr>,
-    /// Without those on the loopback interface.
     pub listeners: Vec<Listener>,
     /// Why that watchdog may not fire in time.
     pub watchdog_doubt: Option<String>,
 }
 
-/// A listening TCP socket, and what is known about its first process.
+/// A listening socket, and what is known about its first process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Listener {
     pub address: SocketAddr,
@@ -188,6 +187,28 @@ pub struct Listener {
     pub unit: Option<String>,
     /// The resource whose OCF agent has started it.
     pub resource: Option<String>,
+    #[serde(default)]
+    pub pid: Option<i32>,
+    #[serde(default)]
+    pub is_udp: bool,
+    /// The file of the program has been replaced or deleted since its start.
+    #[serde(default)]
+    pub is_replaced: bool,
+}
+
+impl Listener {
+    /// A TCP socket of which nothing more is known.
+    pub fn on(address: SocketAddr) -> Listener {
+        Listener {
+            address,
+            program: String::new(),
+            unit: None,
+            resource: None,
+            pid: None,
+            is_udp: false,
+            is_replaced: false,
+        }
+    }
 }
 
 /// A [`Question`] or an [`Answer`] as it is sent.

@@ -11,6 +11,7 @@ pub mod drill;
 pub mod faults;
 pub mod inquiry;
 pub mod prospects;
+pub mod reload;
 pub mod secret;
 pub mod watchdog;
 pub mod witness;
@@ -28,7 +29,8 @@ use serde::{Deserialize, Serialize};
 /// Supported protocol versions. See `manual/src/developers/extending.md` for how to change a message and when to raise them.
 pub const PROTOCOL: Versions = Versions::new(9, 10);
 
-/// Fallback for 0.6.0: the first version of the protocol that has [`Request::Evidence`].
+/// Fallback for 0.6.0: the first version of the protocol that has [`Request::Evidence`] and
+/// [`Request::ReloadService`].
 pub const EVIDENCE_SINCE: u8 = 10;
 
 /// Error returned when a remote node of a Pacemaker cluster rejects a transaction. Tools match on this text.
@@ -221,6 +223,8 @@ pub enum Request {
     Drill(drill::Order),
     /// The members' records of evidence, which complete [`Request::FailoverChecks`].
     Evidence,
+    /// Test, copy and apply the files of a service. Answered when that has ended, or has been undone.
+    ReloadService(reload::Order),
 }
 
 /// A tool's command about a procedure: planned work of several steps, which the cluster carries
@@ -350,6 +354,8 @@ pub enum Response {
     Starts(BTreeMap<String, crm_readiness::Starts>),
     /// Answer to [`Request::Evidence`], likewise.
     Evidence(BTreeMap<String, crm_readiness::Records>),
+    /// Answer to [`Request::ReloadService`].
+    ServiceReloaded(Box<reload::Report>),
 }
 
 /// Whether a change of the CIB would violate a hold or a disruption limit, or endanger the copies

@@ -22,6 +22,7 @@ mod reboot_worker;
 mod requests;
 mod saved_edits;
 mod secret_expiry;
+mod servers;
 mod slow_steps;
 mod startup;
 mod unit_guard;
@@ -146,6 +147,7 @@ struct Daemon {
     vips: Vips,
     unit_guard: unit_guard::UnitGuard,
     readiness: readiness::ReadinessJobs,
+    servers: servers::ServersDriver,
     evidence: EvidenceFile,
     examinations: examinations::Examinations,
     remote_nodes: RemoteNodes,

@@ -9,6 +9,7 @@ pub(crate) mod history;
 pub(crate) mod incidents;
 pub(crate) mod last_run;
 pub(crate) mod last_standing;
+pub(crate) mod latest;
 mod lines_backwards;
 pub(crate) mod lock;
 pub(crate) mod scheduler_inputs;

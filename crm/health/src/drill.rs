@@ -391,9 +391,10 @@ impl Planner<'_> {
                 .push(Probe { service: None, method: Method::Command(command.clone()) });
         }
 
+        let servers = crate::servers::all(&self.cluster.cib, &self.cluster.view, None);
         for members in tested {
             let name = &members.unit.name;
-            let methods = probes::of(self.cluster, self.survey, members, listeners);
+            let methods = probes::of(self.cluster, self.survey, members, &servers, listeners);
             if self.plan.probes.len() + methods.len() > PROBES_MAX {
                 self.plan.remarks.push(format!(
                     "{name} has no client, because a drill has at most {PROBES_MAX}."

@@ -29,6 +29,7 @@ pub mod preview;
 pub mod procedure;
 pub mod readiness;
 mod replicated;
+pub mod servers;
 pub mod services;
 pub mod serving;
 mod state;

@@ -1,5 +1,6 @@
 //! The state of a cluster: nodes, resources, failures, and what needs attention.
 
+mod answers;
 mod condition;
 mod failures;
 pub mod health;
@@ -21,14 +22,17 @@ use crm_scheduler::overview::{Overview, RscView};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use self::answers::Answers;
 use self::health::Health;
 use self::histories::Histories;
 use crate::outage::Outage;
 use crate::outage::schema::Absence;
 use crate::procedure::{self, Procedure};
+use crate::servers::addresses::address_of;
 use crate::state::ClusterState;
 use crate::{fates, time};
 
+pub use answers::Check;
 pub use histories::since;
 pub use instances::Instances;
 pub use states::{FenceState, NodeFlag, NodeState, Note, ResourceState};
@@ -118,6 +122,12 @@ pub struct Resource {
     /// When the resource entered this state on these nodes, in seconds since the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since_s: Option<i64>,
+    /// The IP address that the resource adds to its node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<String>,
+    /// For a running server: whether it answers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub check: Option<Check>,
     /// Notable conditions, such as `disabled` or `blocked`.
     #[schema(value_type = Vec<String>)]
     pub notes: Vec<Note>,
@@ -242,12 +252,14 @@ fn resources(cluster: &ClusterState) -> Vec<Resource> {
     let ClusterState { view, model, .. } = cluster;
     let held_back = intent::held_back(view);
     let histories = Histories::new(view);
+    let answers = Answers::new(view, cluster.is_live);
     let is_symmetric = model.options.flag("symmetric-cluster");
 
     let mut resources = Vec::new();
-    for top in view.top.iter().map(|ix| &view.resources[*ix]) {
-        let instances = Instances::of(view, top, is_symmetric);
-        resources.push(Resource { instances, ..resource(view, top, &held_back, &histories) });
+    for ix in &view.top {
+        let instances = Instances::of(view, &view.resources[*ix], is_symmetric);
+        let top = resource(view, *ix, &held_back, &histories, &answers);
+        resources.push(Resource { instances, ..top });
     }
 
     if !hidden::nodes(cluster).is_empty() {
@@ -448,17 +460,16 @@ fn resource_state(view: &Overview, rsc: &RscView) -> ResourceState {
     }
 }
 
-fn resource(
-    view: &Overview,
-    rsc: &RscView,
+fn resource<'a>(
+    view: &'a Overview,
+    ix: usize,
     held_back: &BTreeSet<&str>,
     histories: &Histories<'_>,
+    answers: &Answers<'a>,
 ) -> Resource {
-    let members: Vec<Resource> = rsc
-        .children
-        .iter()
-        .map(|ix| resource(view, &view.resources[*ix], held_back, histories))
-        .collect();
+    let rsc = &view.resources[ix];
+    let members: Vec<Resource> =
+        rsc.children.iter().map(|ix| resource(view, *ix, held_back, histories, answers)).collect();
     let state = resource_state(view, rsc);
 
     // All instances of a clone may be held at once.
@@ -486,6 +497,8 @@ fn resource(
         state,
         nodes: rsc.nodes.iter().map(|n| view.nodes[*n].name.to_string()).collect(),
         since_s: if is_settled { histories.since(view, rsc) } else { None },
+        address: address_of(view, ix, rsc.nodes.first().copied()).map(|ip| ip.to_string()),
+        check: answers.of(rsc).filter(|_| is_settled),
         notes,
         is_held_back: held_back.contains(&*rsc.def.id),
         instances: None,

@@ -17,6 +17,7 @@ use crm_api::inquiry::{HostAnswer, HostQuestion};
 use resource_agents_agents::{needed_address, node_address};
 
 pub use self::boot::{Boot, UNIT_DIRECTORIES, restarts_at_boot};
+pub use self::listeners::all as listeners;
 
 /// Blocks on the file system, and on DNS for the names in `corosync.conf`.
 pub fn answer(question: &HostQuestion) -> HostAnswer {

@@ -1,4 +1,4 @@
-//! The TCP sockets on which this host listens, and whose they are.
+//! The sockets on which this host listens, and whose they are.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -11,26 +11,43 @@ use crm_api::inquiry::Listener;
 const LISTENERS_MAX: usize = 512;
 /// A server opens its listening sockets first, and may have a million connections.
 const DESCRIPTORS_MAX: usize = 256;
+/// A name server is the only one that can be asked over UDP.
+const DNS_PORT: u16 = 53;
+/// systemd also has the sockets of the services that it activates.
+const INIT: i32 = 1;
 
 /// A socket of the kernel itself, as for NFS, has no program.
-pub(crate) fn all() -> Vec<Listener> {
+pub fn all() -> Vec<Listener> {
     let mut by_inode = BTreeMap::new();
-    for socket in sockets::tcp() {
-        if socket.state == State::Listening && !socket.local.ip().is_loopback() {
-            by_inode.insert(socket.inode, socket.local);
-        }
+    for socket in sockets::tcp().filter(|socket| socket.state == State::Listening) {
+        by_inode.insert(socket.inode, (socket.local, false));
+    }
+    for socket in sockets::udp().filter(|socket| socket.local.port() == DNS_PORT) {
+        by_inode.insert(socket.inode, (socket.local, true));
     }
 
+    let mut pids = processes::ids().unwrap_or_default();
+    pids.sort_by_key(|pid| (*pid == INIT, *pid));
     let mut found = Vec::new();
-    for pid in processes::ids().unwrap_or_default() {
-        for inode in sockets_of(pid) {
-            found.extend(by_inode.remove(&inode).map(|address| owned_by(pid, address)));
+    for pid in pids {
+        if by_inode.is_empty() {
+            break;
+        }
+        let own = Vec::from_iter(sockets_of(pid).filter_map(|inode| by_inode.remove(&inode)));
+        if let Some(first) = own.first() {
+            let owner = owned_by(pid, *first);
+            found.extend(own.iter().map(|&(address, is_udp)| Listener {
+                address,
+                is_udp,
+                ..owner.clone()
+            }));
         }
     }
-
-    let unowned =
-        |address| Listener { address, program: String::new(), unit: None, resource: None };
     found.extend(by_inode.into_values().map(unowned));
+
+    // Each thread of a server may have a socket of its own for the same address.
+    found.sort_by_key(|one| (one.address.ip().is_loopback(), one.address, one.is_udp));
+    found.dedup_by_key(|one| (one.address, one.is_udp));
     found.truncate(LISTENERS_MAX);
     found
 }
@@ -43,18 +60,25 @@ fn sockets_of(pid: i32) -> impl Iterator<Item = u64> {
     })
 }
 
-fn owned_by(pid: i32, address: SocketAddr) -> Listener {
+fn unowned((address, is_udp): (SocketAddr, bool)) -> Listener {
+    Listener { is_udp, ..Listener::on(address) }
+}
+
+fn owned_by(pid: i32, socket: (SocketAddr, bool)) -> Listener {
     let read = |file| processes::read_text(pid, file).unwrap_or_default();
     let groups = read("cgroup");
     let unit =
         groups.lines().flat_map(|line| line.split('/')).rfind(|name| name.ends_with(".service"));
     let resource = Process::read(pid).and_then(|process| process.variable("OCF_RESOURCE_INSTANCE"));
+    let program = std::fs::read_link(format!("/proc/{pid}/exe")).unwrap_or_default();
 
     Listener {
-        address,
         program: read("comm").trim().to_owned(),
         unit: unit.map(str::to_owned),
         resource: resource.and_then(|bytes| String::from_utf8(bytes).ok()),
+        pid: Some(pid),
+        is_replaced: program.to_string_lossy().ends_with(" (deleted)"),
+        ..unowned(socket)
     }
 }
 
@@ -67,9 +91,7 @@ mod tests {
     #[test]
     fn the_kernel_lists_a_socket_of_this_process() {
         let server = TcpListener::bind("127.0.0.1:0").unwrap();
-        let pid = std::process::id().cast_signed();
-        let socket = sockets::tcp().find(|socket| socket.local == server.local_addr().unwrap());
-        assert!(sockets_of(pid).any(|own| own == socket.unwrap().inode));
-        assert!(all().iter().all(|listener| !listener.address.ip().is_loopback()));
+        let own = all().into_iter().find(|one| one.address == server.local_addr().unwrap());
+        assert_eq!(own.unwrap().pid, Some(std::process::id().cast_signed()));
     }
 }

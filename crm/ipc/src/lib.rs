@@ -154,6 +154,8 @@ pub fn time_for(request: &Request) -> Duration {
         Request::Alone(Command::AskDevice { timeout_ms, .. }) => {
             ANSWER_TIME + Duration::from_millis(*timeout_ms).saturating_mul(2)
         }
+        // Each node may restart its instance, and do so again to undo that. The daemon bounds each step.
+        Request::ReloadService(_) => Duration::from_secs(3600),
         _ => ANSWER_TIME,
     }
 }

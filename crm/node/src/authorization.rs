@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use cib_model::server_check::Check;
+use cib_model::server_settings::{self, Written};
 use cib_model::{TransientChanges, container};
 use cib_store::Requester;
 use cib_store::acl::{self, StatePart};
 use cib_xml::{Doc, Node};
 use crm_api::inquiry::{Call, Question};
-use crm_api::{Request, Response, exit, secret};
+use crm_api::{Request, Response, exit, reload, secret};
 use crm_attributes::{Change, Dampening, Update};
 use crm_procedures::Workloads;
 
@@ -101,6 +103,7 @@ pub(crate) fn authorize(
         | Request::ForgetResource { .. }
         | Request::ForgetFailedStarts { .. }
         | Request::FailResource { .. }
+        | Request::ReloadService(_)
         | Request::OrderProcedure(_)
         | Request::Alone(_)
         | Request::ActFor { .. }
@@ -171,6 +174,10 @@ pub(crate) fn check_acls(
         return Err(denial(who, "set this password: it requires write access to its resource"));
     }
 
+    if let Request::ReloadService(order) = request {
+        return check_reload(cib, who, order);
+    }
+
     let rules = workloads.access(cib, who);
     for access in &rules {
         access.check(request).map_err(|what| denial(who, what))?;
@@ -237,6 +244,53 @@ fn check_question(cib: &Doc, who: &Requester, question: Option<&Question>) -> Re
         return Ok(());
     }
     Err(denial(who, "examine the nodes: it requires write access to the resources section"))
+}
+
+/// Whether a user may change a primitive itself, and so have any agent run as root.
+fn may_redefine(cib: &Doc, access: &[acl::Access], id: &str) -> bool {
+    let mut elements = cib_model::identified_in_resources(cib.root());
+    elements.all(|(own, element)| own != id || access[element.id().index()] == acl::Access::Write)
+}
+
+/// A user who may clean a resource up may also reload it. Only one who may redefine it may overwrite edits of its files.
+fn check_reload(cib: &Doc, who: &Requester, order: &reload::Order) -> Result<(), Response> {
+    let may_operate = order.from.is_none()
+        && acl::may_write_state(cib, who, None, StatePart::Resource(&order.resource));
+    if may_operate || may_redefine(cib, &acl::access(cib, who), &order.resource) {
+        return Ok(());
+    }
+    Err(denial(who, "reload this resource: it requires write access to it"))
+}
+
+/// A check's command runs as root, and root copies the named files. So write access to the meta-attributes, which a
+/// user needs to start and stop a resource, is not enough for those.
+pub(crate) fn check_server_settings(
+    before: &Doc,
+    after: &Doc,
+    who: &Requester,
+) -> Result<(), Response> {
+    let written = server_settings::written(after.root());
+    if written.is_empty() || !is_restricted(before, who) {
+        return Ok(());
+    }
+    let earlier = server_settings::written(before.root());
+    let access = acl::access(before, who);
+
+    for (id, written) in written {
+        let new = written.settings();
+        let old = earlier.get(id).map(Written::settings).unwrap_or_default();
+        let has_new_command =
+            matches!(new.check, Some(Check::Command(_))) && new.check != old.check;
+        let has_new_path = new.files.iter().any(|path| !old.files.contains(path));
+
+        if (has_new_command || has_new_path) && !may_redefine(before, &access, id) {
+            let what = format!(
+                "name a command or files for {id}: it requires write access to the primitive"
+            );
+            return Err(denial(who, &what));
+        }
+    }
+    Ok(())
 }
 
 /// Applies the workloads' rules for node attributes to a CIB change, because the cluster adopts edits of

@@ -161,6 +161,9 @@ pub trait Driver {
     /// Starts a job of the readiness checker.
     fn check_readiness(&mut self, job: ReadinessJob);
 
+    /// Starts a job for the servers. It is called only after [`Node::with_servers`](crate::Node::with_servers).
+    fn care_for_servers(&mut self, _job: crate::ServersJob) {}
+
     /// Computes a plan, then sends [`Input::Planned`].
     fn schedule(&mut self, plan: u32, cib: Arc<Doc>, now: Time);
 
@@ -304,6 +307,7 @@ pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
             };
             return Some(Input::Examined(inquiry, Answer::Logs(vec![driver.read_log(span)])));
         }
+        Effect::Servers(job) => driver.care_for_servers(job),
         Effect::KeepEvidence(records) => driver.save_evidence(records),
         Effect::AskForObjections => driver.ask_for_objections(),
         Effect::LeaveRing => driver.leave_ring(),

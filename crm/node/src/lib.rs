@@ -160,6 +160,8 @@ enum Message {
     Clock(clocks::Message),
     /// A step of a failover drill.
     Drill(crm_api::drill::Order),
+    /// The files of ordinary servers.
+    Servers(crm_servers::Message),
 }
 
 /// The largest message that a node sends, encoded, in bytes. A larger one is refused before it is
@@ -332,6 +334,8 @@ pub enum Input {
     ChecksListed(Vec<Check>),
     /// The result of [`ReadinessJob::Run`].
     Checked(CheckId, Verdict),
+    /// The result of an [`Effect::Servers`], or a job of systemd that concerns a server.
+    Servers(crm_servers::Input),
     /// Leave the cluster gracefully.
     Shutdown,
     /// The result of [`Effect::AskForObjections`].
@@ -362,6 +366,19 @@ pub enum ReadinessJob {
     Run(CheckId, Requirement),
     /// End a check early. Its result is sent as usual.
     Cancel(CheckId),
+}
+
+/// Background work for the checks and the files of this host's servers. Results are sent as [`Input::Servers`].
+pub enum ServersJob {
+    /// Derive a node's servers from a CIB.
+    List {
+        cib: Arc<Doc>,
+        now: Time,
+        node: String,
+    },
+    Run(crm_servers::Job),
+    /// Store these for later daemons on this host; see [`Node::with_servers`].
+    Keep(crm_servers::Comparisons),
 }
 
 /// Effects for the driver to execute.
@@ -453,6 +470,7 @@ pub enum Effect {
     Secrets(SecretJob),
     /// Start or cancel a check of failover readiness.
     Readiness(ReadinessJob),
+    Servers(ServersJob),
     /// Compute a plan, then send [`Input::Planned`] with the same `plan` number.
     Schedule {
         plan: u32,

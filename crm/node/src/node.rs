@@ -28,6 +28,7 @@ mod fatal_errors;
 mod fence_waits;
 mod full_stop;
 mod health;
+mod held_starts;
 mod incidents;
 mod inquiries;
 mod jobs;
@@ -53,6 +54,7 @@ mod restarts;
 mod saved_attributes;
 mod sbd;
 mod self_fence;
+mod servers;
 mod service_timeouts;
 mod shared_disks;
 mod silences;
@@ -152,6 +154,8 @@ pub struct Node {
     secrets: Secrets,
     /// Checks whether this host could take over resources; `None` without [`Node::with_readiness_checks`].
     readiness: Option<crm_readiness::Checker>,
+    /// The checks and the files of ordinary servers; `None` without [`Node::with_servers`].
+    servers: Option<crm_servers::Servers>,
 
     // Work that waits for the ring, the store or the fencer.
     own_messages: OwnMessages,
@@ -207,10 +211,9 @@ pub struct Node {
     self_fence: self_fence::SelfFence,
     /// When the failures of fence devices were last cleared here.
     cleaned_devices: BTreeMap<String, Instant>,
-    /// The starts of fence devices that wait for a first check. The executor bounds their number and their time.
-    device_starts: Vec<crm_executor::Effect>,
 
     // Preparing and retrying the starts of resources.
+    held_starts: Vec<crm_executor::Effect>,
     /// Resources whose hosts were not ready for them.
     host_waits: HostWaits,
     /// Whether the attributes may show waits that an earlier daemon or connection host has begun; see
@@ -233,6 +236,8 @@ pub struct Node {
     inquiries: inquiries::Inquiries,
     barrier: Barrier,
     pings: Pings,
+    /// The tools that wait for a reload, and whose users ACLs restrict.
+    restricted_reloads: BTreeSet<u64>,
 
     // Reporting.
     /// The facts about this host that are published as node attributes.
@@ -320,10 +325,12 @@ impl Node {
             preparations: Preparations::default(),
             reprobes: Reprobes::default(),
             cleaned_devices: BTreeMap::new(),
-            device_starts: Vec::new(),
+            held_starts: Vec::new(),
             tasks: tasks::Tasks::default(),
             may_inherit_waits: true,
             readiness: None,
+            servers: None,
+            restricted_reloads: BTreeSet::new(),
             fatal_errors: FatalErrors::default(),
             recorded_requests: 0,
             failed_disks: BTreeMap::new(),
@@ -405,9 +412,7 @@ impl Node {
             Input::Client { id, who, request } => self.client(now, id, who, request),
             Input::AskedOfRing { who, request } => self.record_author(now, &who, &request),
             Input::Answered { id, answer } => self.answered(now, id, answer),
-            Input::AgentFinished { run, outcome } => {
-                self.executor.handle(now, crm_executor::Input::Finished { run, outcome });
-            }
+            Input::AgentFinished { run, outcome } => self.agent_finished(now, run, outcome),
             Input::AgentHeldUp { resource, time } => {
                 self.executor.handle(now, crm_executor::Input::HeldUp { resource, time });
             }
@@ -477,6 +482,7 @@ impl Node {
             Input::Checked(id, verdict) => {
                 self.readiness_input(now, crm_readiness::Input::Checked(id, verdict))
             }
+            Input::Servers(input) => self.servers_input(now, input),
             Input::Shutdown => self.shut_down(now),
             Input::Objections(objections) => self.heard_objections(now, objections),
         }
@@ -548,6 +554,9 @@ impl Node {
         self.controller.handle_timeout(now);
         self.with_secrets(now, Secrets::handle_timeout);
         self.readiness_timeout(now);
+        if let Some(servers) = &mut self.servers {
+            servers.handle_timeout(now);
+        }
         self.vote_wait_timeout(now);
         self.roll_back(now);
         self.procedures_timeout(now);
@@ -591,6 +600,7 @@ impl Node {
             self.controller.poll_timeout(),
             self.secrets.poll_timeout(),
             self.readiness.as_ref().and_then(crm_readiness::Checker::poll_timeout),
+            self.servers.as_ref().and_then(crm_servers::Servers::poll_timeout),
             tool_deadline,
             self.watchdogs.poll_timeout(),
             self.unconfirmed_deadline(),
@@ -823,6 +833,7 @@ impl Node {
             self.names_of(self.view.members.iter().filter(|id| !transitional.contains(id)));
         self.pass_view_to_attributes(now, &previous, &members, &newcomers);
         self.report_failed_disks(&newcomers);
+        self.pass_view_to_servers(now, &newcomers);
         self.pass_on_bmc_addresses();
         self.update_standing(now);
 
@@ -906,11 +917,9 @@ impl Node {
             Ok(Message::Restart { node, incarnation, reason }) => {
                 self.restart_requested(now, (node, incarnation), &reason);
             }
-            Ok(Message::Readiness(message)) => {
-                if matches!(message, crm_readiness::Message::Recheck) {
-                    self.fencer.handle(now, crm_fencer::Input::Recheck);
-                }
-                self.readiness_input(now, crm_readiness::Input::Delivered(sender, message));
+            Ok(Message::Readiness(message)) => self.readiness_delivered(now, sender, message),
+            Ok(Message::Servers(message)) => {
+                self.servers_input(now, crm_servers::Input::Delivered(name, message));
             }
             Ok(Message::Name(name)) => self.named(now, sender, name),
             Ok(Message::Log | Message::Survey) => {}
@@ -1103,7 +1112,11 @@ impl Node {
             self.fencer_effect(now, effect);
         } else if let Some(effect) = self.executor.poll_effect() {
             self.executor_effect(now, effect);
-        } else if let Some(start) = self.take_device_start() {
+        } else if let Some(effect) =
+            self.servers.as_mut().and_then(crm_servers::Servers::poll_effect)
+        {
+            self.servers_effect(now, effect);
+        } else if let Some(start) = self.take_held_start() {
             self.executor_effect(now, start);
         } else if let Some((node, effect)) = self.remotes.poll_effect() {
             self.remote_effect(now, node, effect);

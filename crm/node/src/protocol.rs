@@ -27,7 +27,7 @@ impl Message {
             )
             | Message::ExpireWatchdog { .. } => 15,
             Message::Requested(_) | Message::Stakes(_) => 16,
-            Message::Drill(crm_api::drill::Order::Found(_)) => 18,
+            Message::Drill(crm_api::drill::Order::Found(_)) | Message::Servers(_) => 18,
             Message::Inquiry(_) | Message::Clock(_) | Message::Drill(_) => 17,
             _ => 10,
         }
@@ -49,6 +49,7 @@ impl Message {
                 | Message::Stakes(_)
                 | Message::Inquiry(_)
                 | Message::Clock(_)
+                | Message::Servers(_)
                 | Message::Readiness(
                     crm_readiness::Message::Update { .. }
                         | crm_readiness::Message::Starts(_)

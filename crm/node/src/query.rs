@@ -18,7 +18,7 @@ use crm_api::{ChangeVerdict, Request, Response};
 use crm_procedures::Workloads;
 
 use crate::acl_filter::readable_part;
-use crate::authorization::{check_acls, check_attribute_edits};
+use crate::authorization::{check_acls, check_attribute_edits, check_server_settings};
 
 /// A query from a tool.
 pub struct Query {
@@ -136,6 +136,7 @@ fn check_change(
     operation: &Operation,
 ) -> Result<(), Response> {
     let after = attempt(cib, who, operation).map_err(refusal)?;
+    check_server_settings(cib, &after, who)?;
     check_attribute_edits(workloads, cib, &after, who)
 }
 

@@ -141,6 +141,13 @@ impl Checker {
         self.note_changed_records(now);
     }
 
+    /// Call when a resource has other files on this node than before.
+    pub fn files_changed(&mut self, now: Instant, node: &str, resource: &str) {
+        self.evidence.withdraw(&(node.to_owned(), resource.to_owned()));
+        self.note_changed_records(now);
+        self.handle(now, Input::HostChanged);
+    }
+
     /// Stores the records without waiting for more, as before a shutdown.
     pub fn flush_records(&mut self, now: Instant) {
         self.keep_records_at = self.keep_records_at.map(|_| now);

@@ -4,7 +4,7 @@
 //! erases it. So the member that runs a start keeps the record on its own disk, and a reinstalled host has none.
 //!
 //! Invariants:
-//! - a record applies only to the definition with which the resource was started;
+//! - a record applies only to the definition with which the resource was started, and a success only to the files that it had;
 //! - a start counts only after a monitor has succeeded that began at least [`PROBATION`] later. No timer confirms it;
 //! - a failure stays until a [`Trial`] that is at least as hard succeeds, or the operator says that the node is repaired;
 //! - a success is forgotten when a check of the resource's needs has passed and then fails.
@@ -294,6 +294,15 @@ impl EvidenceLog {
     /// Forgets a success, because the host has changed for the worse since.
     pub(crate) fn outdate(&mut self, (node, resource): &Place) {
         self.retain(|place, record| place != (node, resource) || record.failure().is_some());
+    }
+
+    /// Forgets what a resource has shown, because that was with other files. A start on probation can show it anew.
+    pub(crate) fn withdraw(&mut self, place: &Place) {
+        if self.get(place).is_some_and(Record::has_run)
+            && let Some(record) = self.change(place)
+        {
+            record.finding = Finding::Started;
+        }
     }
 
     /// Forgets the resources that were deleted.

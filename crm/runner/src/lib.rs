@@ -24,6 +24,7 @@ pub mod readiness;
 mod reserve;
 pub mod resource;
 mod secrets;
+pub mod servers;
 mod service_logs;
 mod shortage;
 mod sink;

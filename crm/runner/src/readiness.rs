@@ -13,12 +13,12 @@ use crm_executor::environment::{NATIVE_PROVIDER, ocf_path};
 use crm_executor::{Agent, Operation};
 use crm_readiness::{CHECK_TIMEOUT, Requirement, Verdict};
 use resource_agents_netlink::Netlink;
-use tokio::process::Command;
 use tokio::sync::oneshot;
 
 use self::engines::Stores;
-use crate::process::{self, kill_on};
+use crate::process::kill_on;
 use crate::resource::query;
+use crate::servers::configuration::Tester;
 use crate::{Agents, programs, systemd};
 
 /// Whether an agent has `validate-all`, with the modification time of the file that was asked.
@@ -38,7 +38,11 @@ impl HostChecks {
     }
 
     /// Blocks on file system access, so it needs a thread of its own.
-    pub async fn check(&self, requirement: Requirement, kill: oneshot::Receiver<()>) -> Verdict {
+    pub async fn check(
+        &self,
+        requirement: Requirement,
+        mut kill: oneshot::Receiver<()>,
+    ) -> Verdict {
         match requirement {
             Requirement::Remote { node, .. } => {
                 Verdict::Unknown(format!("this host is not connected to {node}"))
@@ -48,15 +52,22 @@ impl HostChecks {
                 _ = kill => cancelled(),
             },
             Requirement::Unit { name, provided } => tokio::select! {
-                verdict = unit_needs(&name, &provided) => verdict,
-                _ = kill => cancelled(),
+                verdict = unit_needs(&name, &provided) => match verdict {
+                    Verdict::Passed => unit_test(&name, &provided, kill).await,
+                    verdict => verdict,
+                },
+                _ = &mut kill => cancelled(),
             },
             Requirement::Address(ip) if crm_host::lacks_address(ip) => Verdict::Failed(format!(
                 "it publishes a port on {ip}, which the node does not have"
             )),
             Requirement::Address(_) => Verdict::Passed,
+            // Without any of the programs, the agent's validation knows where else the server may be.
             Requirement::SyntaxTest { programs, arguments } => {
-                syntax_test(&programs, &arguments, kill).await
+                match Tester::new(&programs, &arguments) {
+                    Some(tester) => tester.run(kill).await,
+                    None => Verdict::Passed,
+                }
             }
             Requirement::Program(path) => file(Path::new(&path), true),
             Requirement::Path(path) => file(Path::new(&path), false),
@@ -163,36 +174,21 @@ async fn unit_needs(name: &str, provided: &[String]) -> Verdict {
     verdict
 }
 
-/// Passes if none of the programs exists: the agent's validation knows where else the server may be.
-async fn syntax_test(
-    programs: &[String],
-    arguments: &[String],
-    kill: oneshot::Receiver<()>,
-) -> Verdict {
-    let Some(program) = programs.iter().find(|path| programs::is_executable(Path::new(path)))
-    else {
-        return Verdict::Passed;
+/// Runs the test of a unit's configuration, if its server has one.
+async fn unit_test(name: &str, provided: &[String], kill: oneshot::Receiver<()>) -> Verdict {
+    let verdict = match Tester::of_unit(name).await {
+        Ok(Some(tester)) => tester.run(kill).await,
+        Ok(None) => Verdict::Passed,
+        Err(error) => Verdict::Unknown(format!("cannot query systemd: {error}")),
     };
-    let mut command = Command::new(program);
-    command.args(arguments).current_dir("/");
 
-    match process::run(command, Vec::new(), kill).await {
-        Ok(ended) if ended.status.success() => Verdict::Passed,
-        Ok(ended) if ended.status.code().is_some() => {
-            let said = if ended.stderr.trim().is_empty() { &ended.stdout } else { &ended.stderr };
-            Verdict::Failed(format!("{program} rejects its configuration: {}", last_lines(said)))
+    let is_mount = |directory: &String| !matches!(directory.as_str(), "/run" | "/var/run" | "/dev");
+    match verdict {
+        Verdict::Failed(reason) if provided.iter().any(is_mount) => {
+            Verdict::Unknown(format!("its files may be complete only after a failover: {reason}"))
         }
-        Ok(_) => cancelled(),
-        Err(error) => Verdict::Unknown(format!("cannot run {program}: {error}")),
+        verdict => verdict,
     }
-}
-
-/// A server may list its whole configuration before the error.
-fn last_lines(text: &str) -> String {
-    const LINES_MAX: usize = 3;
-
-    let lines = Vec::from_iter(text.lines().filter(|line| !line.trim().is_empty()));
-    lines[lines.len().saturating_sub(LINES_MAX)..].join(" ")
 }
 
 /// A symbolic link in a path whose target is missing or empty. It may lead to storage that is mounted during a

@@ -21,6 +21,7 @@ use crm_executor::packages::{not_installed, package_of};
 use crm_executor::{Agent, Operation, Outcome, RunId, Status, code};
 use crm_logging::Log;
 use crm_node::{Input, fill_in_secrets};
+use crm_servers::job::RELOAD;
 use nix::unistd::Pid;
 use resource_agents_agents::overload::{Meter, SAMPLE_EVERY};
 use resource_agents_agents::{PROVIDER, container_spec};
@@ -201,6 +202,16 @@ impl Agents {
                 // This error is local; other nodes may still run the resource.
                 Err(reason) => return Outcome::broken(Status::Done, code::ARGS, reason),
             }
+        }
+
+        // An agent or a script knows only the plain action. systemd also knows whether its unit has one.
+        if operation.action == RELOAD {
+            let is_unit = operation.agent.may_be_unit()
+                && systemd::does_work_of_script(&operation.agent.name).await;
+            if is_unit || operation.agent.class == "systemd" {
+                return self.exits.during(&operation, systemd::run(&operation, kill)).await;
+            }
+            "reload".clone_into(&mut operation.action);
         }
 
         self.logs.before(&operation, &hidden);

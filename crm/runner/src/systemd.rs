@@ -11,6 +11,7 @@
 //! Source: `org.freedesktop.systemd1(5)`, `systemd.unit(5)`, `sd_booted(3)`.
 
 mod bus;
+pub(crate) mod description;
 pub(crate) mod guard;
 mod jobs;
 mod leftovers;
@@ -18,6 +19,7 @@ pub(crate) mod needs;
 mod parts;
 mod protocol;
 mod reconnect;
+pub(crate) mod reload;
 mod service;
 mod signals;
 pub(crate) mod timeouts;
@@ -32,6 +34,7 @@ use std::time::Duration;
 use cib_model::unit_name;
 use common_text::command;
 use crm_executor::{Operation, Outcome, Status, code};
+use crm_servers::job::{MAY_RESTART, RELOAD};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tracing::warn;
@@ -51,6 +54,8 @@ const PACEMAKER_DROP_IN: &str = "50-pacemaker.conf";
 const DAEMON_UNITS: [&str; 2] = ["systole.service", "systole-remote.service"];
 /// The name of the action for [`Operation::is_forced_stop`].
 const FORCED_STOP: &str = "forced-stop";
+/// The name of the action for a [`RELOAD`] with [`MAY_RESTART`].
+const RELOAD_OR_RESTART: &str = "reload-or-restart";
 /// The pause of a watch that has lost its connection.
 const WATCH_PAUSE: Duration = Duration::from_millis(500);
 /// Polling interval for a unit in a transitional state.
@@ -72,7 +77,12 @@ pub(crate) async fn run(operation: &Operation, kill: oneshot::Receiver<()>) -> O
         );
     }
 
-    let action = if operation.is_forced_stop() { FORCED_STOP } else { action };
+    let may_restart = operation.params.iter().any(|(name, _)| name == MAY_RESTART);
+    let action = match action {
+        _ if operation.is_forced_stop() => FORCED_STOP,
+        RELOAD if may_restart => RELOAD_OR_RESTART,
+        action => action,
+    };
 
     // Give up just before the timeout, which would hide the reason.
     let timeout = Duration::from_millis(operation.timeout_ms);
@@ -206,6 +216,7 @@ async fn execute_action(action: &str, name: &str) -> zbus::Result<Outcome> {
         "stop" => stop(&unit).await,
         FORCED_STOP => parts::force_stop(&unit).await,
         "monitor" => monitor(&unit).await,
+        RELOAD | RELOAD_OR_RESTART => reload::run(&unit, action == RELOAD_OR_RESTART).await,
         _ => Ok(Outcome::done(code::UNIMPLEMENTED)),
     }
 }

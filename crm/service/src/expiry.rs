@@ -45,6 +45,8 @@ pub enum Kind {
     /// For remote nodes and `remote-tls-port`: a node's own certificate, or the CA's.
     RemoteCertificate,
     Token,
+    /// One that an ordinary server has presented to its check.
+    ServedCertificate,
 }
 
 impl Kind {
@@ -56,6 +58,7 @@ impl Kind {
             Kind::WitnessClientCertificate => "witness-client-certificate",
             Kind::RemoteCertificate => "remote-certificate",
             Kind::Token => "token",
+            Kind::ServedCertificate => "served-certificate",
         }
     }
 }
@@ -140,6 +143,13 @@ impl Expiry {
             Kind::RemoteCertificate => (
                 format!("A certificate of {node} for remote nodes and remote tools"),
                 Remedy::repair(format!("Renew {name} on {node}; the daemon needs no restart")),
+            ),
+            Kind::ServedCertificate => (
+                format!("The certificate that {service} serves on {node} ({name})"),
+                naming(
+                    "Renew it, and run".to_owned(),
+                    command!("systole resource reload {}", service),
+                ),
             ),
             Kind::Token => (
                 format!("The API token {name} on {node}"),

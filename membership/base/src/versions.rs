@@ -39,6 +39,8 @@ features! {
     HIDDEN_PASSWORDS since 18;
     /// Fallback for 0.6.0: members learn only of each other's failures, and a drill adds nothing to the evidence.
     EVIDENCE since 18;
+    /// Fallback for 0.6.0: the files of services are neither compared nor copied, and `resource reload` is refused.
+    SERVICE_FILES since 18;
 }
 
 /// An inclusive range of supported protocol versions.

@@ -3,14 +3,17 @@
 //! The calls of a round are separate processes, and meet in state files: `begin` and `finish` write the control file, and
 //! each client writes its round into the file of its slot once it has been served.
 
+mod command;
 mod requests;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use cib_model::drill_client::{self, FIRST_SUCCESS, Measurement, Tally, parameter};
 
+use self::requests::PortClient;
 use crate::metadata::Metadata;
 use crate::ocf::{Context, ExitCode, Failure};
 use crate::statefile::StateFile;
@@ -70,19 +73,33 @@ pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
             control_file(context).write(&format!("{round} {}", grace.as_secs()))
         }
         _ => {
-            let control = control_file(context);
-            let finished = format!("{round} ");
-            let is_finished = move || {
-                control
-                    .read()
-                    .is_ok_and(|text| text.is_some_and(|text| text.starts_with(&finished)))
+            let measurement = match value(context, parameter::COMMAND) {
+                Ok(line) => {
+                    let pace = Pace { in_flight_max: 1, counts_stalls: false };
+                    watch(context, pace, |_| command::run(line))?
+                }
+                Err(_) => watch_port(context, round)?,
             };
-
-            let (pace, request) = requests::of(context, is_finished)?;
-            print(&watch(context, pace, |_| request())?);
+            print(&measurement);
             Ok(())
         }
     }
+}
+
+fn watch_port(context: &Context, round: &str) -> Result<Measurement, Failure> {
+    let client = PortClient::of(context)?;
+    let (control, finished) = (control_file(context), format!("{round} "));
+    let is_finished =
+        || control.read().is_ok_and(|text| text.is_some_and(|text| text.starts_with(&finished)));
+
+    let was_finished = AtomicBool::new(false);
+    let measurement = watch(context, Pace { in_flight_max: 40, counts_stalls: true }, |_| {
+        if is_finished() && !was_finished.swap(true, Ordering::Relaxed) {
+            client.visit_again();
+        }
+        client.request()
+    })?;
+    Ok(Measurement { is_answered: client.is_answered(), ..measurement })
 }
 
 fn begin(context: &Context, round: &str) -> Result<(), Failure> {

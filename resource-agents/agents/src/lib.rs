@@ -18,6 +18,7 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
 
+pub mod ask;
 pub mod client;
 pub mod container_spec;
 mod copy_links;

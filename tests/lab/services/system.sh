@@ -6,15 +6,17 @@ set -eu
 system=$1
 tree=$system.new
 
-packages="systemd dbus iproute2 procps curl nginx squid"
+packages="apt systemd dbus iproute2 procps curl nginx squid"
 if [ "$2" = all ]; then
     packages="$packages apache2 haproxy postfix bind9 dnsmasq redis-server mariadb-server samba mosquitto"
     packages="$packages zabbix-server-pgsql postgresql"
     packages="$packages swaks bind9-dnsutils smbclient mosquitto-clients zabbix-agent"
 fi
 
+# The packages stay in apt's cache, so that a host can install them again.
 rm -rf --one-file-system "$tree"
 mmdebstrap --mode=unshare --quiet --variant=essential --dpkgopt=force-unsafe-io --aptopt='Acquire::Retries "3"' \
+    --aptopt='APT::Keep-Downloaded-Packages "true"' --skip=cleanup/apt/cache,essential/unlink \
     --hook-dir=/usr/share/mmdebstrap/hooks/merged-usr --include="$packages" bookworm "$tree"
 
 # These would start systemd's own services, some of which change the settings of the machine's kernel.

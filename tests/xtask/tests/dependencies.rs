@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Crates without clock, socket, file, environment or randomness of their own.
-const PURE: [&str; 35] = [
+const PURE: [&str; 36] = [
     "application-workload",
     "cib-model",
     "cib-schema",
@@ -29,6 +29,7 @@ const PURE: [&str; 35] = [
     "crm-readiness",
     "crm-remote",
     "crm-scheduler",
+    "crm-servers",
     "crm-service",
     "crm-settings",
     "database-replication",
@@ -46,13 +47,14 @@ const PURE: [&str; 35] = [
 ];
 
 /// External crates that pure crates may use: data and computation only.
-const DATA: [&str; 22] = [
+const DATA: [&str; 23] = [
     "aes-gcm-siv",
     "bitflags",
     "bytes",
     "encoding_rs",
     "fixedbitset",
     "fnv",
+    "http",
     "md-5",
     "memchr",
     "postcard",

@@ -13,6 +13,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::fmt;
 
+use common_text::format::listed;
 use crm_health::forecast::table::Table;
 use crm_health::forecast::{Durations, Effort, Event, Forecast, Outlook};
 use crm_health::{Facts, services};
@@ -125,14 +126,6 @@ impl Finding {
 
     fn is_survived(&self) -> bool {
         self.consequences.iter().all(|one| one.outcome > Outcome::Unknown)
-    }
-}
-
-/// Joins names for use in a sentence.
-fn listed(names: &[String]) -> String {
-    match names {
-        [most @ .., last] if !most.is_empty() => format!("{} and {last}", most.join(", ")),
-        all => all.concat(),
     }
 }
 

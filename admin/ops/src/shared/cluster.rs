@@ -205,6 +205,14 @@ impl Cluster {
         Ok(cib_store::acl::may_be_filtered(view) && self.failover_checks()?.is_none())
     }
 
+    /// Whether the daemon knows the requests of this version.
+    pub(crate) fn supports(&mut self, version: u8) -> anyhow::Result<bool> {
+        match &mut self.source {
+            Source::Daemon(client) => Ok(client.supports(version)?),
+            Source::File(_) => Ok(true),
+        }
+    }
+
     /// Adds the members' records of evidence. A remote node does not serve them.
     fn with_records(&mut self, mut results: Results) -> anyhow::Result<Results> {
         if results.is_empty() {
@@ -212,10 +220,7 @@ impl Cluster {
         }
 
         // Fallback for 0.6.0: its daemon has only records of starts, and hangs up after a request that it does not know.
-        let has_evidence = match &mut self.source {
-            Source::Daemon(client) => client.supports(crm_api::EVIDENCE_SINCE)?,
-            Source::File(_) => true,
-        };
+        let has_evidence = self.supports(crm_api::EVIDENCE_SINCE)?;
         let request = if has_evidence { Request::Evidence } else { Request::Starts };
 
         let mut records = match self.ask(request) {

@@ -70,10 +70,9 @@ fn a_port_belongs_to_its_unit_although_another_one_is_named_after_its_program() 
         colocation ip-with-site ip with site score=INFINITY";
     let state = facts(settled(cluster(2, &format!("{SITE}\n{wiki}")), &[], &[]));
     let listener = |port: u16, unit: &str| crm_api::inquiry::Listener {
-        address: ([0, 0, 0, 0], port).into(),
         program: "nginx".to_owned(),
         unit: Some(unit.to_owned()),
-        resource: None,
+        ..crm_api::inquiry::Listener::on(([0, 0, 0, 0], port).into())
     };
     let at_home = vec![listener(80, "nginx.service"), listener(8080, "wiki.service")];
 

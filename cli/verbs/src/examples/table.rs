@@ -156,6 +156,7 @@ pub(super) const EXAMPLES: &[(&str, &str)] = &[
     ("resource promote", "db-clone"),
     ("resource relations", "web"),
     ("resource release", "db"),
+    ("resource reload", "web"),
     ("resource restart", "web"),
     ("resource show", "vip"),
     ("resource template create", "address ocf:systole:vip cidr_netmask=24"),

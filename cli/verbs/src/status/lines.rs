@@ -1,7 +1,9 @@
 //! The status as lines of text, each tagged with its subject.
 
 use admin_ops::state::status::health::Headline;
-use admin_ops::state::status::{FenceState, Node, NodeFlag, Note, Resource, Status, Witness};
+use admin_ops::state::status::{
+    Check, FenceState, Node, NodeFlag, Note, Resource, Status, Witness,
+};
 use common_text::format::approximate_duration;
 use crm_fencer::Ready;
 
@@ -169,6 +171,8 @@ fn resource(resource: &Resource, depth: usize, now_s: i64, all: &mut Vec<Line>) 
     if let Some(since_s) = resource.since_s {
         text.push_str(&format!(" ({})", approximate_duration(now_s.saturating_sub(since_s))));
     }
+    text.extend(resource.address.as_ref().map(|address| format!(", {address}")));
+    text.extend(resource.check.map(|check| format!(", {check}")));
     let degraded = resource.instances.as_ref().filter(|instances| instances.is_degraded());
     text.extend(degraded.map(ToString::to_string));
     for note in &resource.notes {
@@ -176,8 +180,10 @@ fn resource(resource: &Resource, depth: usize, now_s: i64, all: &mut Vec<Line>) 
     }
     let is_wrong = |note: &Note| matches!(note, Note::Lost | Note::Failed | Note::Blocked);
     let about = Subject::Resource(resource.id.clone());
-    let is_alarm =
-        !resource.down().is_empty() || degraded.is_some() || resource.notes.iter().any(is_wrong);
+    let is_alarm = resource.check == Some(Check::Failing)
+        || !resource.down().is_empty()
+        || degraded.is_some()
+        || resource.notes.iter().any(is_wrong);
     all.push(Line::new(about, is_alarm, text.trim_end().to_owned()));
     resource.members.iter().for_each(|member| self::resource(member, depth + 1, now_s, all));
 }

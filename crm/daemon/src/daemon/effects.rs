@@ -274,6 +274,10 @@ impl Driver for Daemon {
         self.readiness.execute(job, &self.remote_nodes);
     }
 
+    fn care_for_servers(&mut self, job: crm_node::ServersJob) {
+        self.servers.execute(job);
+    }
+
     fn save_input(&mut self) {
         self.archive.keep();
     }

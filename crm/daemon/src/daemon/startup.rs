@@ -107,6 +107,8 @@ impl Daemon {
         }
 
         let (evidence_file, records) = EvidenceFile::open(&options.state_dir);
+        let (servers, comparisons) =
+            super::servers::ServersDriver::open(&options.state_dir, sender.inputs());
 
         // Start the threads that watch this host.
         super::saved_edits::watch(options.config.clone(), sender.inputs())
@@ -151,6 +153,7 @@ impl Daemon {
         .with_tie_breaker(has_tie_breaker)
         .with_self_fencing(self_fencing)
         .with_evidence(records)
+        .with_servers(comparisons)
         .with_system_uuid(&crm_runner::fence::system_uuid());
 
         // Accept tools. Their requests wait until the main loop runs.
@@ -218,6 +221,7 @@ impl Daemon {
             secret_expiry: super::secret_expiry::SecretExpiry::new(&options.state_dir),
             reboot_worker: RebootWorker::new(options.run_dir.clone(), options.state_dir.clone()),
             readiness: ReadinessJobs::new(agents.clone(), sender.inputs()),
+            servers,
             evidence: evidence_file,
             examinations: super::examinations::Examinations::default(),
             incidents,

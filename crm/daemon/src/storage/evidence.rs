@@ -3,15 +3,14 @@
 //! The records are evidence, not configuration: without the file, a recovery is shown as expected instead of proven.
 
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::path::Path;
 
-use common_fs::durable::{self, Access};
 use crm_readiness::{Records, Starts};
 use crm_runner::fs::read_record;
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 use tracing::warn;
+
+use super::latest::LatestFile;
 
 #[derive(Serialize, Deserialize)]
 struct Stored {
@@ -20,19 +19,7 @@ struct Stored {
     records: Option<Records>,
 }
 
-/// What the writing thread has yet to do.
-#[derive(Default)]
-struct Pending {
-    /// The newest records, unless they have been taken for writing.
-    records: Option<Records>,
-    /// At most one thread writes, so a hung disk holds only one.
-    is_writing: bool,
-}
-
-pub(crate) struct EvidenceFile {
-    path: PathBuf,
-    pending: Arc<Mutex<Pending>>,
-}
+pub(crate) struct EvidenceFile(LatestFile<Stored>);
 
 impl EvidenceFile {
     /// Also returns the stored records.
@@ -50,40 +37,13 @@ impl EvidenceFile {
                 Records::new()
             }
         };
-        (EvidenceFile { path, pending: Arc::default() }, records)
+        let consequence =
+            "after a restart, 'systole check' would not know the latest starts on this node";
+        (EvidenceFile(LatestFile::new(path, consequence)), records)
     }
 
     /// Replaces the file in the background.
     pub(crate) fn keep(&self, records: Records) {
-        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
-        pending.records = Some(records);
-        if std::mem::replace(&mut pending.is_writing, true) {
-            return;
-        }
-
-        let path = self.path.clone();
-        let shared = Arc::clone(&self.pending);
-        spawn_blocking(move || {
-            while let Some(records) = take_next(&shared) {
-                if let Err(error) = write(&path, records) {
-                    warn!(
-                        "cannot write {}: {error}; after a restart, 'systole check' would not know the latest \
-                         starts on this node",
-                        path.display()
-                    );
-                }
-            }
-        });
+        self.0.keep(Stored { starts: Starts::from(&records), records: Some(records) });
     }
-}
-
-fn take_next(pending: &Mutex<Pending>) -> Option<Records> {
-    let mut pending = pending.lock().unwrap_or_else(PoisonError::into_inner);
-    pending.is_writing = pending.records.is_some();
-    pending.records.take()
-}
-
-fn write(path: &Path, records: Records) -> io::Result<()> {
-    let stored = Stored { starts: Starts::from(&records), records: Some(records) };
-    durable::replace(path, serde_json::to_vec(&stored)?, Access::PRIVATE)
 }

@@ -1,38 +1,35 @@
-//! Finds out how clients use a service. The configuration names addresses, but seldom ports, so those come from the
-//! sockets on which the service really listens.
+//! Finds out how clients use a service: with its check, or else on the ports on which it really listens.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use cib_model::container::RunOptions;
 use cib_model::known_agents::{self, AgentKind};
-use cib_model::{base_name, unit_name};
+use cib_model::server_check::{Check, Protocol, Request};
 use crm_api::inquiry::Listener;
 use crm_procedures::kinds::drill::Method;
-use crm_scheduler::overview::{Overview, RscView};
+use crm_servers::Server;
+use crm_servers::ports::{self, PORTS_MAX};
 
 use super::units::Members;
 use crate::failover::Survey;
+use crate::servers::addresses::address_of;
 use crate::services::parameters;
 use crate::state::ClusterState;
 
-/// More ports of one service say little more about it.
-const PORTS_MAX: usize = 4;
-/// The ports that get a real request. Another protocol would only log an error for it.
-const HTTP_PORTS: [u16; 7] = [80, 3000, 8000, 8008, 8080, 8081, 8888];
-
-/// A port, with the address that it is bound to if that is a particular one.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// A request, with the address that its port is bound to if that is a particular one.
 struct Port {
-    number: u16,
+    request: Request,
     ip: Option<IpAddr>,
-    is_http: bool,
+    has_command_check: bool,
 }
 
+/// `servers` are those of the whole cluster.
 pub(super) fn of(
     cluster: &ClusterState,
     survey: &Survey<'_>,
     members: &Members,
+    servers: &[Server],
     listeners: &BTreeMap<String, Vec<Listener>>,
 ) -> Vec<Method> {
     let view = &cluster.view;
@@ -52,29 +49,40 @@ pub(super) fn of(
     let has_writer = !methods.is_empty();
 
     let at_home = listeners.get(&members.unit.home).map_or(&[][..], Vec::as_slice);
-    let mut ports = BTreeSet::new();
-    for at in &members.services {
-        let ix = survey.services[*at].placed[0];
-        let rsc = &view.resources[ix];
-        match known_agents::of(&rsc.def).kind {
-            AgentKind::Container(_) => ports.extend(published(&parameters(view, ix, home))),
-            AgentKind::Server if has_writer => {}
-            _ => ports.extend(
-                at_home.iter().filter(|listener| is_owner(view, rsc, listener)).map(port_of),
-            ),
+    let units = ports::units(servers);
+    let mut found = Vec::new();
+    for server in servers {
+        // Only a clone is behind an address without being a part of its unit.
+        let is_behind = server.addresses.iter().any(|address| addresses.contains(address));
+        if is_behind || members.unit.services.contains(&server.id) {
+            found.extend(ports_of(server, &ports::owned(server, &units, at_home)));
+        }
+    }
+    for service in members.services.iter().map(|at| &survey.services[*at]) {
+        let ix = service.placed[0];
+        let def = &view.resources[ix].def;
+        match known_agents::of(def).kind {
+            AgentKind::Container(_) => found.extend(published(&parameters(view, ix, home))),
+            _ if has_writer || crate::servers::is_ordinary(def) => {}
+            _ => {
+                let is_own = |one: &&Listener| {
+                    one.resource.as_deref().map(cib_model::base_name) == Some(service.name)
+                };
+                found.extend(at_home.iter().filter(is_own).filter_map(port_of));
+            }
         }
     }
     if !has_writer {
-        ports.extend(
-            at_home
-                .iter()
-                .filter(|listener| addresses.contains(&listener.address.ip()))
-                .map(port_of),
-        );
+        let is_on_address = |listener: &&Listener| addresses.contains(&listener.address.ip());
+        found.extend(at_home.iter().filter(is_on_address).filter_map(port_of));
     }
 
+    // A declared request comes before the plain one for its port.
+    found.sort_by_key(|Port { request, .. }| {
+        (request.host.is_none() && request.subject.is_none(), request.port)
+    });
     let mut numbers = BTreeSet::new();
-    for Port { number, ip, is_http } in ports {
+    for Port { request, ip, has_command_check } in found {
         let hosts = match (ip, addresses.first()) {
             (Some(ip), _) if addresses.contains(&ip) => vec![ip],
             // Clients cannot follow a port on a node's own address, or on the loopback interface.
@@ -82,8 +90,8 @@ pub(super) fn of(
             (None, Some(address)) => vec![*address],
             (None, None) => node_addresses(cluster),
         };
-        if !hosts.is_empty() && numbers.len() < PORTS_MAX && numbers.insert(number) {
-            methods.push(Method::Port { hosts, port: number, is_http });
+        if !hosts.is_empty() && numbers.len() < PORTS_MAX && numbers.insert(request.port) {
+            methods.push(Method::port(hosts, request, has_command_check));
         }
     }
 
@@ -98,12 +106,8 @@ fn addresses(survey: &Survey<'_>, members: &Members, home: Option<usize>) -> Vec
     let mut found = Vec::new();
     for service in members.services.iter().map(|at| &survey.services[*at]) {
         let of_bundle = view.resources[service.top].replicas.first().and_then(|replica| replica.ip);
-        for ix in std::iter::once(service.placed[0]).chain(of_bundle) {
-            if let Some(parameter) = known_agents::of(&view.resources[ix].def).address_parameter() {
-                let value = parameters(view, ix, home).get(parameter).map(str::to_owned);
-                found.extend(value.and_then(|text| text.split('/').next()?.parse::<IpAddr>().ok()));
-            }
-        }
+        let own = std::iter::once(service.placed[0]).chain(of_bundle);
+        found.extend(own.filter_map(|ix| address_of(view, ix, home)));
     }
     found
 }
@@ -113,34 +117,33 @@ fn node_addresses(cluster: &ClusterState) -> Vec<IpAddr> {
     members.filter_map(|(.., address)| address.parse().ok()).collect()
 }
 
-fn port_of(listener: &Listener) -> Port {
-    let (ip, number) = (listener.address.ip(), listener.address.port());
-    Port { number, ip: (!ip.is_unspecified()).then_some(ip), is_http: HTTP_PORTS.contains(&number) }
-}
-
-/// A daemon that an agent has started has the resource's id in its environment, unless it has overwritten that.
-fn is_owner(view: &Overview, rsc: &RscView, listener: &Listener) -> bool {
-    match rsc.def.class.as_deref() {
-        Some("ocf") => match &listener.resource {
-            Some(resource) => base_name(resource) == &*rsc.def.id,
-            None => known_agents::of(&rsc.def).services.contains(&listener.program.as_str()),
-        },
-        _ if is_in_unit_of(rsc, listener) => true,
-        // Several units may run the same program.
-        _ => {
-            rsc.def.agent.as_deref() == Some(&listener.program)
-                && !view.resources.iter().any(|other| is_in_unit_of(other, listener))
+/// The ports of a server's sockets. That of a declared check gets its request.
+fn ports_of(server: &Server, own: &[&Listener]) -> Vec<Port> {
+    let mut found = Vec::from_iter(own.iter().copied().filter_map(port_of));
+    for port in &mut found {
+        match &server.settings.check {
+            Some(Check::Command(_)) => port.has_command_check = true,
+            // A page for the node itself may well be closed to others.
+            Some(Check::Request(request))
+                if request.port == port.request.port && !is_for_loopback(request) =>
+            {
+                port.request = request.clone();
+            }
+            _ => {}
         }
     }
+    found
 }
 
-fn is_in_unit_of(rsc: &RscView, listener: &Listener) -> bool {
-    if rsc.def.class.as_deref() == Some("ocf") {
-        return false;
-    }
+fn is_for_loopback(request: &Request) -> bool {
+    let is_local =
+        |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    request.host.as_deref().is_some_and(is_local)
+}
 
-    let Some(agent) = rsc.def.agent.as_deref() else { return false };
-    listener.unit.as_deref() == Some(&unit_name(agent))
+fn port_of(listener: &Listener) -> Option<Port> {
+    let ip = Some(listener.address.ip()).filter(|ip| !ip.is_unspecified());
+    Some(Port { request: ports::request_for(listener)?, ip, has_command_check: false })
 }
 
 /// The TCP ports of a container, each of which is given as `[ADDRESS:]HOST:CONTAINER[/PROTOCOL]`.
@@ -157,9 +160,9 @@ fn published(parameters: &cib_model::Attrs) -> Vec<Port> {
         let number = parts.next()?.parse().ok()?;
         let ip = parts.next().and_then(|text| text.trim_matches(['[', ']']).parse::<IpAddr>().ok());
         Some(Port {
-            number,
+            request: Request::plain(Protocol::expected("", inner), number),
             ip: ip.filter(|ip| !ip.is_unspecified()),
-            is_http: HTTP_PORTS.contains(&inner),
+            has_command_check: false,
         })
     };
     mappings.iter().filter_map(port).collect()

@@ -83,5 +83,5 @@ pub(super) fn record<'a>(
 pub fn definition(view: &Overview, ix: usize, node: usize) -> Definition {
     let params = requirements::params(view, ix, node);
     let params = params.iter().map(|(name, value)| (&**name, &**value));
-    Definition::of(&requirements::agent_of(&view.resources[ix]), params)
+    Definition::of(&crate::servers::agent_of(&view.resources[ix]), params)
 }

@@ -4,12 +4,13 @@ use std::net::IpAddr;
 
 use cib_model::container::{RunOptions, option_values};
 use cib_model::known_agents::{self, AgentKind, KnownAgent};
+use cib_model::known_servers::Test;
 use cib_model::{Attrs, is_true};
-use crm_executor::Agent;
 use crm_executor::environment::NATIVE_PROVIDER;
 use crm_readiness::Requirement;
 use crm_scheduler::overview::{Overview, RscView};
 
+use crate::servers::{agent_of, test_of};
 use crate::services::{lineage, parameters};
 
 /// The values of the meta-attribute `readiness-check`.
@@ -46,14 +47,6 @@ fn agent_name(rsc: &RscView) -> (&str, &str) {
 
 pub(crate) fn is_container(rsc: &RscView) -> bool {
     matches!(known_agents::of(&rsc.def).kind, AgentKind::Container(_))
-}
-
-pub(super) fn agent_of(rsc: &RscView) -> Agent {
-    Agent {
-        class: rsc.def.class.as_deref().unwrap_or_default().to_ascii_lowercase(),
-        provider: rsc.def.provider.as_deref().map(str::to_owned),
-        name: agent_name(rsc).1.to_owned(),
-    }
 }
 
 /// The requirements of a primitive on a node, most basic first, and whether they cover its needs.
@@ -99,7 +92,7 @@ pub(crate) fn of(view: &Overview, ix: usize, node: usize) -> (Vec<Requirement>, 
         Mode::Basic | Mode::None => return (all, true),
     };
     if validates {
-        let test = syntax_test(known, &params);
+        let test = test_of(&rsc.def, &params).filter(|test| !test.needs_start).map(of_test);
         let own = params.iter().map(|(name, value)| (name.to_string(), value.to_string()));
         let params = own.chain(meta_params(view, ix, node)).collect();
         all.push(Requirement::Valid { agent, resource: rsc.shown_id.to_string(), params });
@@ -108,21 +101,8 @@ pub(crate) fn of(view: &Overview, ix: usize, node: usize) -> (Vec<Requirement>, 
     (all, validates || is_covered)
 }
 
-/// A server with other options or another environment than the distribution's might judge its files differently.
-fn syntax_test(known: &KnownAgent, params: &Attrs) -> Option<Requirement> {
-    let program = known.program.and_then(|name| params.get(name));
-    let is_customized = program.is_some_and(|path| !known.syntax_test.contains(&path))
-        || ["options", "envfiles"].iter().any(|name| params.get(name).is_some());
-    if known.syntax_test.is_empty() || is_customized {
-        return None;
-    }
-
-    let mut arguments = vec!["-t".to_owned()];
-    if let Some(file) = known.file.and_then(|name| params.get(name)) {
-        arguments.extend(["-f".to_owned(), file.to_owned()]);
-    }
-    let programs = known.syntax_test.iter().map(|path| (*path).to_owned()).collect();
-    Some(Requirement::SyntaxTest { programs, arguments })
+pub(super) fn of_test(Test { programs, arguments, .. }: Test) -> Requirement {
+    Requirement::SyntaxTest { programs, arguments }
 }
 
 /// The devices that a container is given, and the addresses on which it publishes ports.

@@ -4,18 +4,16 @@
 use std::sync::Arc;
 
 use cib_model::known_agents::{self, AgentKind};
-use cib_model::syntax_tests::{self, SyntaxTest};
-use cib_model::{Attrs, Model, Time};
+use cib_model::known_servers::{self, lacks_address};
+use cib_model::{Model, Time};
 use cib_xml::Doc;
 use crm_executor::environment::NATIVE_PROVIDER;
 use crm_readiness::{Requirement, Results, Verdict};
-use crm_scheduler::overview::{RscView, overview};
+use crm_scheduler::overview::overview;
 
 use super::requirements::{self, Mode};
 use super::{Candidate, Survey};
-
-/// How the C library describes `EADDRNOTAVAIL`.
-const NO_SUCH_ADDRESS: &str = "Cannot assign requested address";
+use crate::servers::test_of;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Test {
@@ -26,12 +24,10 @@ pub struct Test {
 }
 
 impl Test {
-    /// Why the service could not start. The test of nginx also binds its addresses, which a standby does not have.
+    /// Why the service could not start.
     pub fn obstacle(&self, verdict: Verdict) -> Option<String> {
         match verdict {
-            Verdict::Failed(reason) if self.is_active || !reason.contains(NO_SUCH_ADDRESS) => {
-                Some(reason)
-            }
+            Verdict::Failed(reason) if self.is_active || !lacks_address(&reason) => Some(reason),
             _ => None,
         }
     }
@@ -57,12 +53,26 @@ pub fn tests(cib: &Arc<Doc>, now: Time, node: &str) -> Vec<Test> {
             needs = requirements::of(&view, ix, node).0;
             needs.retain(|need| !is_only_for_standbys(need));
         }
-        if Mode::of(&view, ix) != Mode::Basic
-            && let Some((test, files)) =
-                server_of(&view.resources[ix], &requirements::params(&view, ix, node))
-            && (is_active || (!test.needs_start && has_its_files(&survey, at, node)))
-        {
-            needs.push(command_of(test, &files));
+        let rsc = &view.resources[ix];
+        let is_tested = Mode::of(&view, ix) != Mode::Basic;
+        if is_tested && (is_active || has_its_files(&survey, at, node)) {
+            let test = test_of(&rsc.def, &requirements::params(&view, ix, node));
+            let test =
+                test.filter(|test| is_active || !test.needs_start).map(requirements::of_test);
+            // The check of a unit includes the test of its server.
+            let name = rsc
+                .def
+                .agent
+                .as_deref()
+                .filter(|_| matches!(rsc.def.class.as_deref(), Some("systemd" | "service")));
+            let unit = name.filter(|name| known_servers::named(name).is_some());
+            let unit =
+                unit.map(|name| Requirement::Unit { name: name.to_owned(), provided: Vec::new() });
+            for need in test.into_iter().chain(unit) {
+                if !needs.contains(&need) {
+                    needs.push(need);
+                }
+            }
         }
 
         let test = |requirement| Test { service: service.name.to_owned(), requirement, is_active };
@@ -84,53 +94,4 @@ fn has_its_files(survey: &Survey<'_>, at: usize, node: usize) -> bool {
     };
     !matches!(survey.candidate(at, node), Candidate::Excluded(_))
         && survey.prerequisites.of(at).into_iter().all(brings_no_files)
-}
-
-/// The test for the server of a resource, and the configuration files that the resource names.
-fn server_of(rsc: &RscView, params: &Attrs) -> Option<(&'static SyntaxTest, Vec<String>)> {
-    let agent = rsc.def.agent.as_deref()?;
-    let named = |name: &str| syntax_tests::ALL.iter().find(|test| test.names.contains(&name));
-
-    if rsc.def.class.as_deref() != Some("ocf") {
-        return Some((named(agent.strip_suffix(".service").unwrap_or(agent))?, Vec::new()));
-    }
-
-    if let AgentKind::Process(parameter) = known_agents::of(&rsc.def).kind {
-        let words = Vec::from_iter(params.get(parameter)?.split_whitespace());
-        let test = syntax_tests::ALL
-            .iter()
-            .find(|test| test.programs.contains(words.first().unwrap_or(&"")))?;
-        let option = test.file_option?;
-
-        let files =
-            Vec::from_iter(words.windows(2).filter(|pair| pair[0] == option).map(|pair| pair[1]));
-        let is_plain =
-            |file: &&str| file.starts_with('/') && !file.contains(['$', '\\', '\'', '"']);
-        if files.is_empty() || !files.iter().all(is_plain) {
-            return None;
-        }
-        return Some((test, files.into_iter().map(str::to_owned).collect()));
-    }
-
-    // Another program, or other options, might judge the files differently.
-    let test =
-        syntax_tests::ALL.iter().find(|test| test.agent.is_some_and(|(name, _)| name == agent))?;
-    let is_other = |name| params.get(name).is_some_and(|path| !test.programs.contains(&path));
-    if ["httpd", "binpath", "squid_exe", "options", "extraconf"].into_iter().any(is_other) {
-        return None;
-    }
-    Some((test, Vec::from_iter(params.get(test.agent?.1).map(str::to_owned))))
-}
-
-fn command_of(test: &SyntaxTest, files: &[String]) -> Requirement {
-    let mut arguments = test.arguments.to_vec();
-    match test.file_option {
-        Some(option) if !files.is_empty() => {
-            arguments.extend(files.iter().flat_map(|file| [option, file.as_str()]));
-        }
-        _ => arguments.extend(test.defaults),
-    }
-
-    let owned = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
-    Requirement::SyntaxTest { programs: owned(test.programs), arguments: owned(&arguments) }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use cib_model::known_agents::{self, AgentKind};
+use cib_model::known_servers;
 use cib_model::reachability::{self, Unreachable};
 use cib_model::{INFINITY, ResourceKind, Role, exit_status_text};
 use common_text::command;
@@ -520,6 +521,11 @@ impl<'a> Survey<'a> {
         for (check, provider) in steps {
             let reason = match (results.verdicts.get(&check.id()), provider) {
                 (Some(Verdict::Passed), _) => continue,
+                (Some(Verdict::Failed(reason)), _)
+                    if is_test(&check.requirement) && known_servers::lacks_address(reason) =>
+                {
+                    continue;
+                }
                 // The check of the image passes only if the engine answers.
                 (None, _) if check.requirement.is_of_engine() => continue,
                 (Some(Verdict::Failed(reason)), None) => {
@@ -604,6 +610,10 @@ fn is_perishable(requirement: &Requirement) -> bool {
     )
 }
 
+fn is_test(requirement: &Requirement) -> bool {
+    matches!(requirement.on_host(), Requirement::SyntaxTest { .. } | Requirement::Unit { .. })
+}
+
 fn checks_of_engine(runtime: String) -> [Check; 2] {
     let requirements = [Requirement::Engine(runtime.clone()), Requirement::EngineStore(runtime)];
     requirements.map(Check::conclusive)
@@ -623,7 +633,7 @@ fn remedy(requirement: &Requirement, service: &str) -> String {
         Requirement::Image { image, .. } => {
             format!("provide the container runtime and {image} there")
         }
-        Requirement::Unit { .. } => "provide that there".to_owned(),
+        Requirement::Unit { .. } => "repair that there".to_owned(),
         Requirement::Address(_) => {
             "publish the port on all addresses, or on a virtual one".to_owned()
         }
@@ -683,6 +693,9 @@ pub(crate) fn recorded(view: &Overview) -> BTreeMap<(&str, usize), Candidate> {
                 found.insert((id, node), Candidate::NotReady { reason: reason.to_owned(), remedy });
             }
         }
+    }
+    for (place, reason) in crate::servers::findings::doubts(view) {
+        found.entry(place).or_insert(Candidate::Unknown(reason));
     }
     found
 }

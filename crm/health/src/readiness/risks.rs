@@ -16,6 +16,7 @@ pub fn problems(forecast: &Forecast<'_>, known: &[Problem]) -> Vec<Problem> {
     let mut found = Vec::from_iter(quorum(forecast));
 
     found.extend(uncleared_failures(forecast));
+    found.extend(crate::servers::findings::risks(forecast.cluster));
 
     let explains = |problem: &&Problem| {
         matches!(

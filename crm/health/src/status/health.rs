@@ -98,6 +98,7 @@ impl Health {
             failures::add(status, &failures::waits(cluster), &mut problems);
             crash_loops::add(&cluster.view, status, &mut problems);
             problems.extend(replicated::reported_by_agents(cluster));
+            problems.extend(crate::servers::findings::problems(cluster));
         }
 
         problems.extend(nodes::fence_readiness(cluster));
@@ -235,6 +236,12 @@ fn summary(problems: &[Problem], status: &Status, parts: &BTreeSet<&String>) -> 
         let ids: BTreeSet<&str> =
             matching.filter_map(|one| one.subject.resource.as_deref()).collect();
         if !ids.is_empty() {
+            let leaves = status.resources.iter().flat_map(super::Resource::leaves);
+            let failing = leaves.filter(|leaf| leaf.check == Some(super::Check::Failing));
+            let failing = BTreeSet::from_iter(failing.map(|leaf| cib_model::base_name(&leaf.id)));
+            let is_running = codes == [Code::ServiceDown] && !ids.is_disjoint(&failing);
+            let phrase = if is_running { "not serving" } else { phrase };
+
             let verb = if ids.len() == 1 { "is" } else { "are" };
             return format!("{} {verb} {phrase}.", list(&Vec::from_iter(ids)));
         }

@@ -146,6 +146,14 @@ impl Node {
                 let on = node.as_deref().unwrap_or("all nodes");
                 action(format!("declare {what} repaired on {on}"), node, resource.as_deref())
             }
+            Request::ReloadService(crm_api::reload::Order { resource, from, .. }) => {
+                let source = from.as_ref().map(|node| format!(" with the files of {node}"));
+                action(
+                    format!("reload {resource}{}", source.unwrap_or_default()),
+                    from,
+                    Some(resource),
+                )
+            }
             Request::FailResource { node, resource } => {
                 action(format!("treat {resource} on {node} as failed"), [node], Some(resource))
             }

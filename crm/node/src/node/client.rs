@@ -214,6 +214,7 @@ impl Node {
             }
             Request::RepeatFailoverChecks => self.recheck_readiness(id),
             Request::Evidence => self.reply(id, Response::Evidence(self.evidence())),
+            Request::ReloadService(order) => self.order_reload(now, id, &who, order),
             Request::Starts => {
                 let all = self.evidence().into_iter();
                 let starts = all.map(|(member, records)| (member, (&records).into()));
@@ -541,6 +542,7 @@ fn node_names_in(request: &mut Request) -> Vec<&mut String> {
         | Request::ForgetResource { node: Some(node), .. }
         | Request::ForgetFailedStarts { node: Some(node), .. }
         | Request::FailResource { node, .. }
+        | Request::ReloadService(crm_api::reload::Order { from: Some(node), .. })
         | Request::Ping { node, .. } => vec![node],
         _ => Vec::new(),
     }

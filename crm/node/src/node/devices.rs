@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cib_model::exit::INSUFFICIENT_PRIVILEGES;
 use crm_controller::{Level, WireReport};
-use crm_executor::{Effect, Input, Operation, Outcome, RunId, Status, code};
+use crm_executor::{Operation, Outcome, Status, code};
 use crm_fencer::Check;
 use membership_base::Instant;
 
@@ -59,30 +59,6 @@ impl Node {
         operation.agent.class == "stonith"
             && operation.action == "start"
             && self.fencer.is_first_login(cib_model::base_name(&operation.resource))
-    }
-
-    /// Takes a start that has waited long enough. In an emergency stop, the executor kills those that are left.
-    pub(super) fn take_device_start(&mut self) -> Option<Effect> {
-        let is_due = |start: &Effect| match start {
-            Effect::Run { operation, .. } => {
-                !self.is_in_emergency() && !self.awaits_first_login(operation)
-            }
-            _ => false,
-        };
-        let at = self.device_starts.iter().position(is_due)?;
-        Some(self.device_starts.remove(at))
-    }
-
-    /// Ends a start that is still waiting, and returns whether there was one.
-    pub(super) fn end_device_start(&mut self, now: Instant, run: RunId) -> bool {
-        let is_it = |start: &Effect| matches!(start, Effect::Run { run: own, .. } if *own == run);
-        let Some(at) = self.device_starts.iter().position(is_it) else { return false };
-        self.device_starts.remove(at);
-
-        let reason = "the device has not answered its first check";
-        let outcome = Outcome::broken(Status::Done, code::ERROR, reason);
-        self.executor.handle(now, Input::Finished { run, outcome });
-        true
     }
 
     /// Call with every member's checks, once the fencer has them.

@@ -200,6 +200,7 @@ impl Node {
         if change.config_changed {
             self.update_evidence(now);
             self.withdraw_timeouts_of_deleted();
+            self.relist_servers(now);
         }
 
         let impact = self.impact_of(&change);
@@ -286,6 +287,7 @@ impl Node {
         self.configure(now);
         self.warn_of_unsupported();
         self.readiness_input(now, crm_readiness::Input::CibChanged { configuration: false });
+        self.relist_servers(now);
 
         // If another partition could also have quorum, the CIB's record that a node is down may be stale:
         // the node may have rejoined briefly since. It is then fenced like any other lost node, and no
@@ -454,9 +456,8 @@ impl Node {
         }
 
         match effect {
-            // The start of a fence device is held back until the fencer has tried its password.
-            E::Run { ref operation, .. } if self.awaits_first_login(operation) => {
-                self.device_starts.push(effect);
+            E::Run { ref operation, .. } if self.is_held(operation) => {
+                self.held_starts.push(effect)
             }
             E::Run { run, operation, keep } => self.run_agent(now, run, operation, keep),
             E::Keep { resource, with } => {
@@ -464,7 +465,7 @@ impl Node {
             }
             E::Kill { run } => {
                 // A start that is still held back has no process to kill.
-                let was_held_back = self.end_device_start(now, run);
+                let was_held_back = self.end_held_start(now, run);
                 if !was_held_back {
                     self.effects.push_back(Effect::KillAgent { run });
                 }
@@ -514,6 +515,10 @@ impl Node {
         self.readiness_input(now, began);
         if let Some(retries) = self.retries_of(now, &operation) {
             self.executor.allow_retries(&operation, retries);
+        }
+
+        if let Some(servers) = &mut self.servers {
+            servers.operation_began(now, run, &operation);
         }
 
         self.add_start_context(&mut operation);

@@ -16,11 +16,15 @@ enum Origin {
     Task,
     Preparation,
     HostWait,
+    /// The reload of a server. Unlike the others, it runs under the name of its resource.
+    Reload,
 }
 
 fn origin(operation: &Operation) -> Option<Origin> {
     if tasks::is_own(operation) {
         Some(Origin::Task)
+    } else if operation.action == crm_servers::job::RELOAD {
+        Some(Origin::Reload)
     } else if preparations::is_preparation(operation) {
         Some(Origin::Preparation)
     } else {
@@ -60,6 +64,9 @@ impl Node {
         let Report { operation, outcome, .. } = report;
         match origin(operation) {
             Some(Origin::Task) => self.task_ended(report),
+            Some(Origin::Reload) => {
+                self.servers_input(now, crm_servers::Input::Reloaded(Some(outcome.clone())));
+            }
             Some(Origin::Preparation) => {
                 let has_succeeded = (outcome.status, outcome.code) == (Status::Done, code::OK);
                 if self.preparations.ended(now, remote_node, has_succeeded) {

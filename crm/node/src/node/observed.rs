@@ -24,7 +24,12 @@ impl Default for Observations {
     /// A new daemon knows of no faults, whatever its predecessor has reported.
     fn default() -> Observations {
         let none = |prefix| Observed { prefix, private: false, values: BTreeMap::new() };
-        let own = [cib_model::crash_loop::ATTRIBUTE, cib_model::clock_offset::PREFIX];
+        let own = [
+            cib_model::crash_loop::ATTRIBUTE,
+            cib_model::clock_offset::PREFIX,
+            crm_servers::report::ANSWER_PREFIX,
+            crm_servers::report::FILES_PREFIX,
+        ];
         let prefixes = crm_api::faults::ALL.into_iter().chain(own);
         Observations {
             observed: prefixes.map(none).collect(),

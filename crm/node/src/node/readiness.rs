@@ -7,7 +7,8 @@ use crm_api::{Response, exit};
 use crm_executor::Report;
 use crm_procedures::kinds::drill::report;
 use crm_readiness::{Checker, DrillFinding, Effect as E, Input, Records, Results};
-use membership_base::Instant;
+use crm_servers::Servers;
+use membership_base::{Instant, NodeId};
 
 use super::Node;
 use crate::{Effect, Message, ReadinessJob};
@@ -37,10 +38,47 @@ impl Node {
 
     /// Call with the result of each operation on this node, or on a remote node that it is connected to.
     pub(super) fn record_evidence(&mut self, now: Instant, node: &str, report: &Report) {
+        let Report { operation, outcome, .. } = report;
+        let is_good_monitor = operation.interval_ms > 0 && outcome.code == crm_executor::code::OK;
+        let is_in_doubt = |servers: &Servers| servers.is_in_doubt(&operation.resource);
+        if is_good_monitor && node == self.name() && self.servers.as_ref().is_some_and(is_in_doubt)
+        {
+            return;
+        }
+
         let wall_ms = self.wall_ms(now);
         if let Some(checker) = &mut self.readiness {
             checker.operation_ended(now, wall_ms, node, report);
         }
+    }
+
+    /// Call when a server has other files on this node than before.
+    pub(super) fn withdraw_evidence(&mut self, now: Instant, id: &str) {
+        let node = self.name().to_owned();
+        if let Some(checker) = &mut self.readiness {
+            checker.files_changed(now, &node, id);
+        }
+    }
+
+    /// An operator's orders for the checks are also for the fence devices and the servers.
+    pub(super) fn readiness_delivered(
+        &mut self,
+        now: Instant,
+        sender: NodeId,
+        message: crm_readiness::Message,
+    ) {
+        match &message {
+            crm_readiness::Message::Recheck => {
+                self.fencer.handle(now, crm_fencer::Input::Recheck);
+                self.servers_input(now, crm_servers::Input::Recheck);
+            }
+            // The repair of one node, as after a failed start, says nothing about the files of the others.
+            crm_readiness::Message::Repaired { node: None, resource: Some(id) } => {
+                self.servers_input(now, crm_servers::Input::Accept(id.clone()));
+            }
+            _ => {}
+        }
+        self.readiness_input(now, Input::Delivered(sender, message));
     }
 
     pub(super) fn record_drill_findings(&mut self, now: Instant, findings: &[DrillFinding]) {

@@ -130,6 +130,7 @@ impl Node {
             | Input::Answered { .. }
             | Input::ChecksListed(_)
             | Input::Checked(..)
+            | Input::Servers(crm_servers::Input::Listed(_) | crm_servers::Input::Done(_))
             | Input::Clock { .. }
             | Input::Abandoned(_)
             | Input::Configured { .. }

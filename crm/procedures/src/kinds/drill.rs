@@ -222,7 +222,7 @@ impl<S: Switch> Drill<S> {
         let mut answers = Vec::new();
         for (slot, finding) in round.findings(seen) {
             if let (Some(probe), Ok(measurement)) = (self.plan.probes.get(slot), finding) {
-                answers.push((probe.clone(), measurement.unserved.clone()));
+                answers.push((probe.clone(), measurement.clone()));
                 clients.push(report::ClientResult {
                     service: probe.service.clone(),
                     title: probe.method.title(),

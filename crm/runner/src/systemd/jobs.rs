@@ -41,7 +41,7 @@ pub(super) async fn has_start_job(unit: &Unit) -> zbus::Result<bool> {
     Ok(all(&unit.bus).await?.iter().any(|(_, unit, kind, ..)| *unit == id && starts(kind)))
 }
 
-/// Queues a job for a `start` or `stop`, waits until systemd reports its end, and returns its result.
+/// Queues a job for a `start`, `stop`, `reload` or `try-restart`, waits until systemd reports its end, and returns its result.
 pub(super) async fn run(unit: &Unit, action: &str) -> zbus::Result<String> {
     let mut ends = unit.bus.signals.job_ends();
     let job = queue(unit, action, "replace").await?;
@@ -69,7 +69,12 @@ pub(super) async fn queue(
     action: &str,
     mode: &'static str,
 ) -> zbus::Result<OwnedObjectPath> {
-    let method = if action == "start" { "StartUnit" } else { "StopUnit" };
+    let method = match action {
+        "start" => "StartUnit",
+        "reload" => "ReloadUnit",
+        "try-restart" => "TryRestartUnit",
+        _ => "StopUnit",
+    };
     let reply = unit.bus.call(MANAGER_PATH, MANAGER, method, (unit.name.clone(), mode)).await?;
     reply.body().deserialize()
 }

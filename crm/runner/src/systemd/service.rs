@@ -117,7 +117,7 @@ impl Service {
 }
 
 /// A property that this release of systemd lacks has its default.
-fn take<T>(properties: &mut HashMap<String, OwnedVariant>, name: &str) -> zbus::Result<T>
+pub(super) fn take<T>(properties: &mut HashMap<String, OwnedVariant>, name: &str) -> zbus::Result<T>
 where
     T: Default + TryFrom<OwnedVariant, Error = zbus::Error>,
 {

@@ -21,6 +21,7 @@ const JOB_ENDS_MAX: usize = 4096;
 #[derive(Clone)]
 pub(super) struct JobEnd {
     pub(super) job: OwnedObjectPath,
+    pub(super) unit: String,
     /// Such as `done` or `failed`.
     pub(super) result: String,
 }
@@ -137,9 +138,9 @@ impl Signals {
             }
             "JobRemoved" if is_from_systemd => {
                 let fields = message.body().deserialize::<(u32, OwnedObjectPath, String, String)>();
-                if let Ok((_, job, _, result)) = fields {
+                if let Ok((_, job, unit, result)) = fields {
                     // Most jobs are not ours, so there may be no receiver.
-                    let _ = self.job_ends.send(JobEnd { job, result });
+                    let _ = self.job_ends.send(JobEnd { job, unit, result });
                 }
             }
             "Reloading" if is_from_systemd => self.reloads.send_replace(()),

@@ -1,18 +1,19 @@
 //! Health checks: a command in the container, and a TCP connection or HTTP request to one of its ports.
 
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::num::{NonZeroU16, NonZeroU32};
 use std::path::PathBuf;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use cib_model::server_check::{Protocol, Reaction, Reply, Request};
 use cib_model::text::parse_ms;
 use common_fs::shortage;
 use nix::sched::{CloneFlags, setns};
 use resource_agents_agents::ocf::{Context, Failure};
-use resource_agents_agents::{http, overload};
+use resource_agents_agents::{ask, overload};
 
 use super::command::{self, Command};
 use super::parameters::{configured, stored_command};
@@ -122,7 +123,9 @@ impl Health {
         shortage::thread(move || {
             let entered = File::open(format!("/proc/{pid}/ns/net"))
                 .and_then(|namespace| Ok(setns(namespace, CloneFlags::CLONE_NEWNET)?));
-            sender.send(entered.and_then(|()| request(port.get(), path.as_deref())))
+            // The receiver decides how long to wait, and allows for an overloaded host.
+            let patience = timeout.saturating_mul(4);
+            sender.send(entered.and_then(|()| request(port.get(), path.as_deref(), patience)))
         });
         let reason = match overload::receive(&receiver, timeout, Some(pid)) {
             Some(Ok(())) => return Ok(Ok(())),
@@ -191,24 +194,27 @@ fn connect(port: u16) -> io::Result<TcpStream> {
     TcpStream::connect(&others[..]).map_err(|_| refusal)
 }
 
-/// Connects to a local port. With a path, the response to a GET request must have a status from 200 to 399.
-fn request(port: u16, path: Option<&str>) -> io::Result<()> {
-    let mut stream = connect(port)?;
+/// Connects to a local port. With a path, the response to a GET request must have a status below 400.
+fn request(port: u16, path: Option<&str>, timeout: Duration) -> io::Result<()> {
+    let stream = connect(port)?;
     let Some(path) = path else { return Ok(()) };
-    let request =
-        format!("GET {path} HTTP/1.1\r\nHost: localhost:{port}\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes())?;
-    let mut head = Vec::new();
-    stream.take(http::STATUS_BYTES as u64).read_to_end(&mut head)?;
-    match http::parse(&head).map(|reply| reply.status) {
-        Some(200..=399) => Ok(()),
-        Some(status) => Err(io::Error::other(format!("HTTP status {status}"))),
-        None => Err(io::Error::other("the response is not HTTP")),
+
+    let request = Request {
+        host: Some("localhost".to_owned()),
+        subject: Some(path.to_owned()),
+        ..Request::plain(Protocol::Http, port)
+    };
+    match ask::ask_over(stream, &request, timeout) {
+        Reaction::Answer(Reply { error: Some(reason), .. })
+        | Reaction::Silence(reason)
+        | Reaction::HeldUp(reason) => Err(io::Error::other(reason)),
+        Reaction::Answer(_) | Reaction::Accepted | Reaction::Unasked => Ok(()),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::{Read, Write};
     use std::net::TcpListener;
 
     use super::*;
@@ -220,12 +226,12 @@ mod tests {
             ("HTTP/1.1 204 No Content\r\n\r\n", Ok(())),
             ("HTTP/1.0 302 Found\r\n\r\n", Ok(())),
             ("HTTP/1.1 503 Busy\r\n\r\n", Err("HTTP status 503")),
-            ("", Err("the response is not HTTP")),
+            ("", Err("the connection is closed without an answer")),
         ];
         for (response, expected) in cases {
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
             let port = listener.local_addr().unwrap().port();
-            let client = std::thread::spawn(move || request(port, Some("/up")));
+            let client = std::thread::spawn(move || request(port, Some("/up"), INSPECTION_TIMEOUT));
             let (mut stream, mut asked) = (listener.accept().unwrap().0, [0; 200]);
             assert!(stream.read(&mut asked).unwrap() > 0 && asked.starts_with(b"GET /up "));
             stream.write_all(response.as_bytes()).unwrap();

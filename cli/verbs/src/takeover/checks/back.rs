@@ -21,13 +21,15 @@ const RELEASES: [([u32; 3], &str, &str); 8] = [
 /// The release that renamed the `stonith-*` and `stop-orphan-*` options.
 const NEW_NAMES: [u32; 3] = [3, 0, 2];
 
-const OWN_SETTINGS: [&str; 11] = [
+const OWN_SETTINGS: [&str; 13] = [
+    "check",
     "disruption-min-running",
     "failover-readiness",
     "fence-limit",
     "fence-limit-interval",
     "fencing-race-margin",
     "fencing-verify-interval",
+    "files",
     "health-changes",
     "monitor-retries",
     "readiness-check",

@@ -1,7 +1,8 @@
 //! Certificates and tokens that end soon, or have ended.
 
 use cib_model::Time;
-use crm_service::expiry::Expiry;
+use cib_model::server_check::Certificate;
+use crm_service::expiry::{Expiry, Kind};
 
 use super::Problem;
 use crate::state::ClusterState;
@@ -21,6 +22,18 @@ pub fn all(cluster: &ClusterState) -> Vec<Reported<'_>> {
             if let Some(expiry) = Expiry::in_attribute(name, value) {
                 found.push(Reported { node: &node.name, service: None, expiry });
             }
+        }
+    }
+
+    for ((id, node), report) in crate::servers::findings::answers(&cluster.view) {
+        if let Some(Certificate { name, begins_s, ends_s }) = report.certificate {
+            let name = common_text::single_line(name.as_deref().unwrap_or("unnamed")).to_string();
+            let expiry = Expiry::of_certificate(Kind::ServedCertificate, name, (begins_s, ends_s));
+            found.push(Reported {
+                node: &cluster.view.nodes[node].name,
+                service: Some(id),
+                expiry,
+            });
         }
     }
 

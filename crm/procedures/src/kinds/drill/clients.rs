@@ -104,11 +104,13 @@ impl Round {
                 own.push((parameter::PROTOCOL, "address".to_owned()));
                 own.push((parameter::HOSTS, ip.to_string()));
             }
-            Method::Port { hosts, port, is_http } => {
+            Method::Port { hosts, port, is_http, request, .. } => {
                 let hosts = Vec::from_iter(hosts.iter().map(ToString::to_string));
                 own.push((parameter::PROTOCOL, if *is_http { "http" } else { "tcp" }.to_owned()));
                 own.push((parameter::HOSTS, hosts.join(",")));
                 own.push((parameter::PORT, port.to_string()));
+                let request = request.as_ref().and_then(|one| serde_json::to_string(one).ok());
+                own.extend(request.map(|text| (parameter::REQUEST, text)));
             }
             Method::Commits(writer) => {
                 agent.clone_from(&writer.agent);

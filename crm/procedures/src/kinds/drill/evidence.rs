@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cib_model::crash_loop::PROBATION;
+use cib_model::drill_client::Measurement;
 use crm_readiness::{DrillFinding, Failure, Finding, Trial, short_reason};
 
 use super::plan::{Event, Method, Probe, Unit};
@@ -65,11 +66,11 @@ impl<S: Switch> Drill<S> {
         true
     }
 
-    /// Notes what the clients of a step have shown. Each comes with its error, if it has ended unserved.
+    /// Notes what the clients of a step have shown.
     pub(super) fn note_clients(
         &mut self,
         seen: &Observation<'_>,
-        clients: &[(Probe, Option<String>)],
+        clients: &[(Probe, Measurement)],
     ) {
         let Some(course) = self.course.clone() else { return };
 
@@ -88,13 +89,15 @@ impl<S: Switch> Drill<S> {
             let own = Vec::from_iter(clients.iter().filter(|(probe, _)| {
                 probe.service.as_ref().map_or(has_moved, |name| *name == unit.name)
             }));
-            if let Some((probe, Some(error))) = own.iter().find(|(_, error)| error.is_some()) {
+            let failed =
+                own.iter().find_map(|(probe, seen)| Some((probe, seen.unserved.as_ref()?)));
+            if let Some((probe, error)) = failed {
                 let reason = format!("{} failed: {error}", probe.method.title());
                 self.note_failure(&unit, &unit.services, (node, &reason));
                 continue;
             }
 
-            let is_served = own.iter().any(|(probe, _)| self.is_answer_of(&unit, probe));
+            let is_served = own.iter().any(|(probe, seen)| self.is_answer_of(&unit, probe, seen));
             for name in &unit.services {
                 let mut here = seen.instances_of(name).filter(|one| one.node == node);
                 let finding = match here.all(|one| one.is_confirmed) {
@@ -107,11 +110,11 @@ impl<S: Switch> Drill<S> {
         }
     }
 
-    /// Whether the success of a client is an answer of the unit itself. An open port is not.
-    fn is_answer_of(&self, unit: &Unit, probe: &Probe) -> bool {
+    /// Whether the success of a client is an answer of the unit itself. An open port or an error is not.
+    fn is_answer_of(&self, unit: &Unit, probe: &Probe, seen: &Measurement) -> bool {
         match probe.method {
             Method::Commits(_) => true,
-            Method::Port { is_http, .. } => is_http,
+            Method::Port { has_command_check, .. } => seen.is_answered || has_command_check,
             Method::Address(_) => unit.services.len() == 1,
             Method::Command(_) => self.plan.events.iter().all(|event| match event {
                 Event::Move { service, .. } => *service == unit.name,

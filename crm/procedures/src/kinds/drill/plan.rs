@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use cib_model::server_check::{Protocol, Request};
 use serde::{Deserialize, Serialize};
 
 use crate::observation::Observation;
@@ -114,7 +115,13 @@ pub enum Method {
     Port {
         hosts: Vec<IpAddr>,
         port: u16,
+        /// With `port`, all that a node of 0.6.0 reads or writes of the request.
         is_http: bool,
+        #[serde(default)]
+        request: Option<Request>,
+        /// The service's monitor runs the user's own command, which shows what an open port cannot.
+        #[serde(default)]
+        has_command_check: bool,
     },
     Commits(Writer),
     /// A shell command. It may contain a password, so no title or report has it.
@@ -222,12 +229,18 @@ impl Event {
 }
 
 impl Method {
+    pub fn port(hosts: Vec<IpAddr>, request: Request, has_command_check: bool) -> Method {
+        let (port, is_http) = (request.port, request.protocol == Protocol::Http);
+        Method::Port { hosts, port, is_http, request: Some(request), has_command_check }
+    }
+
     /// A noun phrase, such as `HTTP requests to 192.0.2.1:80`.
     pub fn title(&self) -> String {
         match self {
             Method::Address(ip) => format!("connections to {ip}"),
-            Method::Port { hosts, port, is_http } => {
-                let what = if *is_http { "HTTP requests" } else { "connections" };
+            Method::Port { hosts, port, is_http, request, .. } => {
+                let known = if *is_http { Protocol::Http } else { Protocol::Unknown };
+                let what = request.as_ref().map_or(known, |request| request.protocol).requests();
                 match hosts[..] {
                     [ip] => format!("{what} to {}", std::net::SocketAddr::new(ip, *port)),
                     _ => format!("{what} to port {port} of the nodes"),
