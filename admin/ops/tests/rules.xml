@@ -37,6 +37,11 @@ An example for every rule in admin/base/src/rules.rs. src/verdict_tests/rules.rs
       <rsc_colocation id="c" rsc="web" with-rsc="pdu1-i" score="1"/>
     </constraints>
   </example>
+  <example rule="servers" write="refuses" says="each node needs its own /etc/passwd">
+    <resources>
+      <primitive id="web"><meta_attributes id="m"><nvpair id="m-f" name="files" value="/etc/passwd"/></meta_attributes></primitive>
+    </resources>
+  </example>
   <example rule="invalid-values" write="refuses" says="it must be true or false">
     <resources>
       <primitive id="web"><meta_attributes id="web-m"><nvpair id="web-m-is-managed" name="is-managed" value="flase"/></meta_attributes></primitive>

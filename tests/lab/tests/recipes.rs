@@ -98,20 +98,17 @@ fn look_around(cluster: &Cluster) {
     assert!(cluster.follow(dc, &replay).contains("The plan is identical"));
 }
 
-/// nginx first runs as a systemd unit, then as a resource with its own agent.
 #[test]
 #[ignore = "needs root and packages"]
-fn a_web_server_moves_with_its_address_and_is_asked_for_its_status() {
+fn a_web_server_moves_with_its_address_and_its_edits() {
     let (address, server) = (
         include_str!("../../../manual/src/virtual-ip.md"),
         include_str!("../../../manual/src/web-server.md"),
     );
     let unit = fs::read_to_string("/lib/systemd/system/nginx.service").unwrap();
-    let status = "server { listen 127.0.0.1:80; location /status { stub_status; } }";
     let lab =
         Lab::cluster("web-server", 2).bmc(Bmc::IpmiSim).systemd().unit("nginx.service", &unit);
     let lab = lab.persistent("/var/log/nginx").persistent("/etc/nginx/conf.d");
-    let lab = lab.content("/etc/nginx/conf.d/status.conf", status);
     let cluster = begin(lab.build().unwrap());
 
     // An address that prefers a node, and then follows a service.
@@ -140,15 +137,14 @@ fn a_web_server_moves_with_its_address_and_is_asked_for_its_status() {
     cluster.must(home, &format!("node unstandby {home} --wait=60"));
     cluster.follow("node1", &commands(all, 2));
 
-    cluster.follow("node1", &commands(server, 0).replace("interval=10s", "interval=1s"));
-    cluster.wait("it answers", || answers().is_ok());
-    cluster.settle();
+    // The rest of /etc/nginx is the machine's.
+    cluster.follow("node1", &commands(server, 0).replace("/etc/nginx", "/etc/nginx/conf.d"));
     let home = wait_home(&cluster, "a node has the address", has_address);
-    let hide = "sed -i s/stub_status/deny\\ all/ /etc/nginx/conf.d/status.conf; nginx -s reload";
-    cluster.sh(home, hide).unwrap();
-    cluster.wait("the monitor fails", || {
-        cluster.must(home, "resource failcount").contains("www-server")
-    });
+    let edit = "echo 'server { listen 81; return 200; }' >/etc/nginx/conf.d/shop.conf";
+    cluster.sh(home, edit).unwrap();
+    assert!(cluster.follow(home, &commands(server, 1)).contains("clients are served"));
+    cluster.must(home, &format!("node standby {home} --wait=60"));
+    cluster.sh(CLIENT, "curl --silent --fail --max-time 1 http://10.77.0.105:81/").unwrap();
 }
 
 /// The Redfish BMC forwards commands to the lab's BMCs. The power strips do not respond and are never needed.

@@ -1,6 +1,9 @@
 //! Real services with the units and defaults of their Debian packages, which are installed in a system of their own.
 
 mod application;
+mod files;
+mod routine;
+mod rows;
 mod table;
 
 use std::collections::BTreeSet;
@@ -109,6 +112,29 @@ impl Site {
         let mut fenced = self.fenced(self.began);
         fenced.retain(|node| Some(node.as_str()) != lost);
         assert_eq!(fenced, BTreeSet::new(), "a healthy node was fenced\n{}", self.consoles());
+    }
+
+    /// What a command prints, whatever its exit status.
+    fn says(&self, node: &str, words: &str) -> String {
+        self.sh(node, &format!("systole {words} 2>&1 || :")).unwrap()
+    }
+
+    /// Waits for a condition, and fails with what the cluster says.
+    #[track_caller]
+    fn wait_explained(&self, what: &str, mut condition: impl FnMut() -> bool) {
+        let began = Instant::now();
+        while !condition() {
+            let all = || ["status", "check"].map(|verb| self.says("node1", verb)).concat();
+            assert!(began.elapsed() < RECOVERY_TIME / 3, "not so: {what}\n{}{}", all(), self.consoles());
+            std::thread::sleep(Duration::from_millis(500));
+        }
+    }
+
+    /// Waits until `health` or `check` has this text. The nodes are told to look now, instead of within half a minute.
+    #[track_caller]
+    fn wait_told(&self, node: &str, verb: &str, text: &str) {
+        self.says(node, "check --recheck");
+        self.wait_explained(text, || self.says(node, verb).contains(text));
     }
 
     /// The operations that have failed.

@@ -174,6 +174,7 @@ fn all_requests() -> Vec<(Request, &'static str)> {
     let secret = Change { place: Place::new("r", "p").expect("the names are valid"), value: None };
     let set = |place: Place| Request::KeepSecret(Change { place, value: Secret::new("x").ok() });
     let login = crm_api::Login { user: "ann".into(), password: "x".into() };
+    let reload = crm_api::reload::Order { resource: resource(), from: None, may_restart: false };
     vec![
         (cib(cib_store::Operation::query_all()), "++??"),
         (cib(modify("resources", "<primitive id='r' description='new'/>")), "++??"),
@@ -192,6 +193,7 @@ fn all_requests() -> Vec<(Request, &'static str)> {
         (Request::Starts, "+++-"),
         (Request::Evidence, "+++-"),
         (Request::ForgetFailedStarts { node: None, resource: None }, "+++?"),
+        (Request::ReloadService(reload), "+++?"),
         (inquire(Question::Host(Default::default())), "+++?"),
         (inquire(Question::Calls(Vec::new())), "+++?"),
         (inquire(Question::Log { span: (0, 1) }), "+++-"),
