@@ -562,7 +562,13 @@ mod tests {
     }
 
     fn first(view: &Overview) -> Resource {
-        resource(view, &view.resources[view.top[0]], &BTreeSet::new(), &Histories::new(view))
+        resource(
+            view,
+            view.top[0],
+            &BTreeSet::new(),
+            &Histories::new(view),
+            &Answers::new(view, false),
+        )
     }
 
     fn first_notes(view: &Overview) -> Vec<String> {

@@ -78,10 +78,10 @@ impl Guards {
     }
 
     /// `lineage` leads from a top-level resource to the one to add, which has this `position` in its parent.
-    fn add<'a>(
+    fn add(
         &mut self,
         model: &Model,
-        lineage: &mut Vec<&'a ResourceDef>,
+        lineage: &mut Vec<&ResourceDef>,
         position: usize,
         is_in_maintenance: bool,
     ) {

@@ -253,6 +253,7 @@ impl Answers {
     /// Call when a server may have other ports or another certificate.
     pub(crate) fn look_again(&mut self, now: Instant, id: &str) {
         if let Some(running) = self.running.get_mut(id) {
+            running.watch.outdate_certificates();
             running.attempt = Attempt::Due(now + RELOAD_SETTLE);
             no_later_than(&mut self.wake_at, now + RELOAD_SETTLE);
             self.search_soon(now + RELOAD_SETTLE / 2);
@@ -262,6 +263,7 @@ impl Answers {
     /// Asks all servers now.
     pub(crate) fn recheck(&mut self, now: Instant) {
         for running in self.running.values_mut() {
+            running.watch.outdate_certificates();
             if let Attempt::Due(at) = &mut running.attempt {
                 *at = now;
             }
@@ -322,6 +324,7 @@ impl Answers {
         let verification = self.verification.as_ref().filter(|one| one.server == id);
         let next = match verification {
             Some(_) => now + RELOAD_SETTLE,
+            None if watch.are_certificates_due(now) => now + RELOAD_SETTLE,
             None => now + watch.pause(now),
         };
         running.attempt = Attempt::Due(next);
@@ -433,7 +436,7 @@ impl Answers {
                 self.outputs.push_back(Output::Job(Job::Ask(Ask {
                     server: id.clone(),
                     number: self.last_number,
-                    question: running.watch.question(),
+                    question: running.watch.question(now, self.verification.is_none()),
                     timeout: running.watch.timeout(),
                     processes: running.watch.processes.clone(),
                 })));

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use cib_model::server_check::{Protocol, Request};
+use cib_model::server_check::{Check, Protocol, Request};
 use cib_model::{base_name, unit_name};
 use crm_api::inquiry::Listener;
 
@@ -97,6 +97,22 @@ pub(crate) fn default_endpoints(server: &Server, own: &[&Listener]) -> Vec<Endpo
         Endpoint { request, target: Target::Local(addresses) }
     };
     requests.into_values().take(PORTS_MAX).map(endpoint).collect()
+}
+
+/// The ports that may have a certificate, besides that of a declared check. Empty if there is no such check.
+pub(crate) fn other_secure_endpoints(server: &Server, own: &[&Listener]) -> Vec<Endpoint> {
+    let declared = match &server.settings.check {
+        Some(Check::Request(request)) => Some(request),
+        Some(Check::Command(_)) => None,
+        None => return Vec::new(),
+    };
+
+    let mut endpoints = default_endpoints(server, own);
+    endpoints.retain(|Endpoint { request, .. }| {
+        matches!(request.protocol, Protocol::Https | Protocol::Tls | Protocol::Web)
+            && declared.is_none_or(|declared| declared.port != request.port)
+    });
+    endpoints
 }
 
 pub(crate) fn declared_endpoint(server: &Server, own: &[&Listener], request: &Request) -> Endpoint {

@@ -125,7 +125,12 @@ impl Site {
         let began = Instant::now();
         while !condition() {
             let all = || ["status", "check"].map(|verb| self.says("node1", verb)).concat();
-            assert!(began.elapsed() < RECOVERY_TIME / 3, "not so: {what}\n{}{}", all(), self.consoles());
+            assert!(
+                began.elapsed() < RECOVERY_TIME / 3,
+                "not so: {what}\n{}{}",
+                all(),
+                self.consoles()
+            );
             std::thread::sleep(Duration::from_millis(500));
         }
     }

@@ -74,7 +74,7 @@ fn installed() -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
     for directory in crate::boot::names_in(Path::new(UNITS)) {
         if let Some(unit) = directory.strip_suffix(".d")
-            && let Ok(text) = common_fs::read_lossy(&drop_in(unit), common_fs::SETTINGS_MAX)
+            && let Ok(text) = common_fs::read_lossy(drop_in(unit), common_fs::SETTINGS_MAX)
         {
             found.insert(unit.to_owned(), text);
         }

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cib_model::server_check::{Check, Protocol, Reaction};
+use cib_model::server_check::{Certificate, Check, Protocol, Reaction};
 use crm_api::inquiry::Listener;
 use membership_base::Instant;
 
@@ -20,6 +20,8 @@ use crate::server::Server;
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(30);
 /// For a declared check without a monitor.
 const DECLARED_INTERVAL: Duration = Duration::from_secs(10);
+/// For the certificates on the ports that a declared check does not ask. A reload has them read at once.
+const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(600);
 /// The pause after a failure that is not yet confirmed. It is also what the wait for a start may add.
 const RETRY: Duration = Duration::from_secs(1);
 /// The pause after a confirmed failure, so that the problem ends soon after its cause.
@@ -63,6 +65,15 @@ struct Fault {
     reason: String,
 }
 
+/// The ports with TLS that a declared check does not ask. An attempt of its own reads their certificates.
+#[derive(Debug, Default)]
+struct OtherPorts {
+    endpoints: Vec<Endpoint>,
+    read_at: Option<Instant>,
+    is_being_read: bool,
+    certificate: Option<Certificate>,
+}
+
 #[derive(Debug)]
 pub(super) struct Watch {
     /// `None` until it is listed, and for a resource that is not a server.
@@ -72,6 +83,9 @@ pub(super) struct Watch {
     pub(super) start_timeout: Duration,
     pub(super) monitor_interval: Option<Duration>,
     ports: Vec<(Endpoint, Best)>,
+    others: OtherPorts,
+    /// The one that ends first among those of its last good attempt.
+    certificate: Option<Certificate>,
     pub(super) processes: Vec<i32>,
     fault: Option<Fault>,
     /// For how long the host has held it up since its last good answer.
@@ -87,6 +101,8 @@ impl Watch {
             start_timeout: WARM_UP,
             monitor_interval: None,
             ports: Vec::new(),
+            others: OtherPorts::default(),
+            certificate: None,
             processes: Vec::new(),
             fault: None,
             excused: Duration::ZERO,
@@ -112,6 +128,7 @@ impl Watch {
 
         if is_changed {
             self.ports.clear();
+            self.others = OtherPorts::default();
             self.fault = None;
             self.report = AnswerReport::default();
             if is_news {
@@ -129,6 +146,15 @@ impl Watch {
         if !own.is_empty() {
             self.processes = own.iter().filter_map(|listener| listener.pid).collect();
             self.report.is_replaced = own.iter().any(|listener| listener.is_replaced);
+
+            let endpoints = ports::other_secure_endpoints(server, own);
+            if endpoints != self.others.endpoints {
+                self.others = OtherPorts {
+                    endpoints,
+                    is_being_read: self.others.is_being_read,
+                    ..OtherPorts::default()
+                };
+            }
         }
 
         let found = match &server.settings.check {
@@ -158,7 +184,27 @@ impl Watch {
         !self.ports.is_empty() || matches!(self.check(), Some(Check::Command(_)))
     }
 
-    pub(super) fn question(&self) -> Question {
+    /// Call when the server may have other certificates.
+    pub(super) fn outdate_certificates(&mut self) {
+        self.others.read_at = None;
+    }
+
+    pub(super) fn are_certificates_due(&self, now: Instant) -> bool {
+        let OtherPorts { endpoints, read_at, .. } = &self.others;
+        let is_well = self.fault.is_none() && self.standing == Standing::Serving;
+        is_well
+            && !endpoints.is_empty()
+            && read_at.is_none_or(|at| at + CERTIFICATE_INTERVAL <= now)
+    }
+
+    /// Begins an attempt. With `may_digress`, it may be one that only reads certificates.
+    pub(super) fn question(&mut self, now: Instant, may_digress: bool) -> Question {
+        self.others.is_being_read = may_digress && self.are_certificates_due(now);
+        if self.others.is_being_read {
+            self.others.read_at = Some(now);
+            return Question::Endpoints(self.others.endpoints.clone());
+        }
+
         match (self.check(), &self.server) {
             (Some(Check::Command(line)), Some(server)) => {
                 Question::Command { line: line.clone(), addresses: server.addresses.clone() }
@@ -169,6 +215,7 @@ impl Watch {
 
     pub(super) fn timeout(&self) -> Duration {
         match (self.check(), &self.fault) {
+            _ if self.others.is_being_read => FIRST_TIMEOUT,
             // An attempt that is cut short would have to be repeated, and a command may have side effects.
             (Some(Check::Command(_)), _) => self.patience(),
             (_, None) => FIRST_TIMEOUT,
@@ -221,16 +268,21 @@ impl Watch {
 
     /// Takes the result of an attempt that ran from `began` until `now`.
     pub(super) fn note(&mut self, began: Instant, now: Instant, reactions: Vec<Reaction>) {
-        let is_held_up = reactions.iter().any(|one| matches!(one, Reaction::HeldUp(_)));
-        if is_held_up && self.excused < EXCUSE_MAX {
-            self.excused += now.since(began) + RETRY;
-        }
-
         let certificates = reactions.iter().filter_map(|reaction| match reaction {
             Reaction::Answer(reply) => reply.certificate.clone(),
             _ => None,
         });
         let certificate = certificates.min_by_key(|certificate| certificate.ends_s);
+
+        if std::mem::take(&mut self.others.is_being_read) {
+            self.others.certificate = certificate;
+            return self.report_certificate();
+        }
+
+        let is_held_up = reactions.iter().any(|one| matches!(one, Reaction::HeldUp(_)));
+        if is_held_up && self.excused < EXCUSE_MAX {
+            self.excused += now.since(began) + RETRY;
+        }
 
         let verdict = match self.check() {
             Some(check) => judge_declared(check, reactions),
@@ -244,10 +296,16 @@ impl Watch {
                 self.fault = None;
                 self.excused = Duration::ZERO;
                 self.report.state = state;
-                self.report.certificate = certificate;
+                self.certificate = certificate;
+                self.report_certificate();
             }
             Err((is_silent, reason)) => self.note_fault(began, now, is_silent, reason),
         }
+    }
+
+    fn report_certificate(&mut self) {
+        let all = self.certificate.iter().chain(&self.others.certificate);
+        self.report.certificate = all.min_by_key(|certificate| certificate.ends_s).cloned();
     }
 
     fn note_fault(&mut self, began: Instant, now: Instant, is_silent: bool, reason: String) {

@@ -1,7 +1,5 @@
 //! The settings `check` and `files`, with nginx. Its sites and their certificate are in a directory that outlasts a boot.
 
-use std::time::{Duration, Instant};
-
 use super::{ADDRESS, Site, USER, lab};
 
 const SITE: &str = "/etc/shop/site.conf";
@@ -142,10 +140,9 @@ fn a_power_cut_during_a_reload_leaves_all_of_the_old_files_or_all_of_the_new() {
         site.spawn("node1", &["systole", "resource", "reload", "web"]).unwrap();
         site.sh("node2", &format!("until grep -qx {version} /etc/shop/part-{part}; do :; done"))
             .unwrap();
-        let cut = Instant::now();
         site.power_off("node2").unwrap();
 
-        site.wait("node2 is fenced", || site.fenced(cut).contains("node2"));
+        site.wait("node2 has booted", || site.sh("node2", "systole status").is_ok());
         site.wait_formed();
         site.settle();
         site.wait("node2 has one version", || versions("node2").trim().starts_with("300 "));
@@ -159,20 +156,18 @@ fn a_power_cut_during_a_reload_leaves_all_of_the_old_files_or_all_of_the_new() {
 fn a_served_certificate_is_reported_until_it_is_renewed() {
     let site = &start("certificate");
     let renew = |days: u32| {
-        let options =
-            "-x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=shop.example";
         let script = format!(
-            "cd /etc/shop; openssl req {options} -days {days} -keyout key.pem -out cert.pem; systemctl reload nginx"
+            "cd /etc/shop; openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=shop.example \
+             -keyout key.pem -out /run/request; openssl x509 -req -in /run/request -signkey key.pem -days {days} \
+             -out cert.pem; systemctl reload nginx"
         );
         site.sh("node1", &script).unwrap();
     };
     let secure = "server { listen 443 ssl; ssl_certificate /etc/shop/cert.pem; \
                   ssl_certificate_key /etc/shop/key.pem; return 200; }";
     site.sh("node1", &format!("echo '{secure}' >/etc/shop/secure.conf")).unwrap();
-    site.must("node1", "resource meta web check=");
 
-    renew(1);
-    std::thread::sleep(Duration::from_secs(1));
+    renew(0);
     site.wait_told("node2", "health", "shop.example");
 
     renew(90);

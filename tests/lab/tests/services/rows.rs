@@ -199,7 +199,10 @@ pub(super) const ZABBIX: Service = Service {
 /// Makes each row a test of this function, so that it can be selected.
 macro_rules! test_each {
     ($test:ident) => {
-        $crate::rows::test_each!($test: nginx NGINX, apache APACHE, haproxy HAPROXY, squid SQUID, postfix POSTFIX, bind BIND, dnsmasq DNSMASQ, redis REDIS, mariadb MARIADB, samba SAMBA, mosquitto MOSQUITTO, zabbix ZABBIX);
+        test_each!(
+            $test: nginx NGINX, apache APACHE, haproxy HAPROXY, squid SQUID, postfix POSTFIX, bind BIND, dnsmasq DNSMASQ,
+            redis REDIS, mariadb MARIADB, samba SAMBA, mosquitto MOSQUITTO, zabbix ZABBIX
+        );
     };
     ($test:ident: $($name:ident $row:ident),*) => {
         $(
