@@ -18,7 +18,7 @@ use crm_api::inquiry::{Footprint, Starter};
 use crm_service::Remedy;
 
 use self::units::Units;
-pub(crate) use self::units::template_of;
+use crate::unit_files::names_in;
 
 /// systemd's unit search path in order of precedence (`systemd.unit(5)`), relative to the root directory.
 /// Generators write the units for Quadlet, `/etc/fstab` and init scripts.
@@ -56,15 +56,6 @@ fn file_name(path: &str) -> &str {
 /// The text of a file; empty if it cannot be read.
 fn read(path: &Path) -> String {
     common_fs::read_lossy(path, common_fs::SETTINGS_MAX).unwrap_or_default()
-}
-
-/// The sorted names in a directory.
-pub(crate) fn names_in(directory: &Path) -> Vec<String> {
-    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    let mut names =
-        Vec::from_iter(entries.filter_map(|entry| entry.file_name().into_string().ok()));
-    names.sort();
-    names
 }
 
 /// What a host starts at boot. Each kind of file is read once, and only if a resource needs it.

@@ -169,7 +169,9 @@ impl Guards {
         }
 
         for unit in free {
-            if crate::boot::template_of(&unit).is_some_and(|name| drop_ins.contains_key(&name)) {
+            if crate::unit_files::template_of(&unit)
+                .is_some_and(|name| drop_ins.contains_key(&name))
+            {
                 drop_ins.insert(unit, BTreeSet::new());
             }
         }

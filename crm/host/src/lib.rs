@@ -8,6 +8,7 @@
 mod boot;
 pub mod guard;
 mod listeners;
+mod unit_files;
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, UdpSocket};

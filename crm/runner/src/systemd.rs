@@ -24,6 +24,7 @@ mod service;
 mod signals;
 pub(crate) mod timeouts;
 mod unit;
+mod wanted;
 
 use std::future::poll_fn;
 use std::io;

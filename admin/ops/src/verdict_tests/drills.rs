@@ -116,13 +116,17 @@ fn no_step_stops_or_starts_a_service_where_its_test_has_failed() {
     assert!(refusal("n2", Step::FenceTest { node: "n2".into() }).unwrap().contains("typo"));
 }
 
-/// The command lines of a node's syntax tests.
+/// The command lines of a node's syntax tests. That of a unit is only known on its host.
 fn syntax_tests(entries: &str, node: &str) -> Vec<String> {
     let cib = Arc::new(cluster(2, entries));
     let mut lines = Vec::new();
     for test in restarts::tests(&cib, Date::now().time(), node) {
-        if let Requirement::SyntaxTest { programs, arguments } = test.requirement {
-            lines.push(format!("{} {}", programs[0], arguments.join(" ")));
+        match test.requirement {
+            Requirement::SyntaxTest { programs, arguments } => {
+                lines.push(format!("{} {}", programs[0], arguments.join(" ")))
+            }
+            Requirement::Unit { name, .. } => lines.push(format!("the test of {name}")),
+            _ => {}
         }
     }
     lines
@@ -131,8 +135,7 @@ fn syntax_tests(entries: &str, node: &str) -> Vec<String> {
 #[test]
 fn a_server_is_tested_with_the_files_that_its_resource_names() {
     for (agent, expected) in [
-        ("systemd:nginx.service", vec!["/usr/sbin/nginx -t -q"]),
-        ("systemd:haproxy", vec!["/usr/sbin/haproxy -c -f /etc/haproxy/haproxy.cfg"]),
+        ("systemd:nginx.service", vec!["the test of nginx.service"]),
         (
             "ocf:heartbeat:nginx configfile=/srv/n.conf",
             vec!["/usr/sbin/nginx -t -q -c /srv/n.conf"],
@@ -142,7 +145,6 @@ fn a_server_is_tested_with_the_files_that_its_resource_names() {
             "ocf:systole:process 'command=/usr/sbin/haproxy -db -f /srv/a -f /srv/b'",
             vec!["/usr/sbin/haproxy -c -f /srv/a -f /srv/b"],
         ),
-        ("systemd:own", vec![]),
     ] {
         for node in ["n1", "n2"] {
             assert_eq!(syntax_tests(&format!("primitive site {agent}"), node), expected, "{agent}");

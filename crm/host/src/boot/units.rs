@@ -9,7 +9,8 @@ use common_text::command;
 use common_text::words::{Dialect, split};
 use crm_service::Remedy;
 
-use super::{Starter, UNIT_DIRECTORIES, file_name, names_in, read};
+use super::{Starter, UNIT_DIRECTORIES, file_name, read};
+use crate::unit_files::{names_in, template_of};
 
 /// What every boot starts. A container may lack the files that connect them.
 const TARGETS: [&str; 9] = [
@@ -270,10 +271,4 @@ fn generated(unit: &str, started: &Started) -> Starter {
 
 fn is_generated(directory: &str) -> bool {
     directory.starts_with("run/systemd/generator")
-}
-
-/// The template of an instance, such as `getty@.service`.
-pub(crate) fn template_of(unit: &str) -> Option<String> {
-    let (stem, rest) = unit.split_once('@')?;
-    Some(format!("{stem}@.{}", rest.rsplit_once('.')?.1))
 }

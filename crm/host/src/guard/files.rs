@@ -72,7 +72,7 @@ fn drop_in(unit: &str) -> PathBuf {
 /// The text of each unit's guard.
 fn installed() -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
-    for directory in crate::boot::names_in(Path::new(UNITS)) {
+    for directory in crate::unit_files::names_in(Path::new(UNITS)) {
         if let Some(unit) = directory.strip_suffix(".d")
             && let Ok(text) = common_fs::read_lossy(drop_in(unit), common_fs::SETTINGS_MAX)
         {

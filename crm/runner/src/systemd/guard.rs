@@ -5,12 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, Once, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
 
 use crm_executor::{Operation, Outcome, code};
 use crm_host::guard::{Family, Guards, files, may_guard, units_of};
-use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
@@ -20,6 +19,7 @@ use super::parts::{self, Role};
 use super::protocol::Activity;
 use super::reconnect::is_interruption;
 use super::unit::Unit;
+use super::wanted::WANTED;
 use super::{BOOTED, failed, jobs};
 use crate::tasks;
 
@@ -30,9 +30,6 @@ const RELOAD_PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The longest that a question to systemd delays the result of an OCF agent.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// There is one systemd, so all of this process shares the decision.
-static WANTED: LazyLock<watch::Sender<Arc<Guards>>> =
-    LazyLock::new(|| watch::Sender::new(Arc::default()));
 /// The units that have a permit only because they were given back.
 static GIVEN_BACK: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
@@ -66,10 +63,6 @@ pub fn configure(guards: Guards) {
         WANTED.send_replace(Arc::new(guards));
     }
     TASK.call_once(|| drop(tasks::spawn(keep_installed())));
-}
-
-pub(super) fn is_resource(unit: &str) -> bool {
-    WANTED.borrow().resources.contains(unit)
 }
 
 /// Follows the configuration, and systemd's reloads: a package may have added a socket or an alias.

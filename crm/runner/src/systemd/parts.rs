@@ -11,7 +11,7 @@ use super::protocol::{Activity, UNIT};
 use super::service::Service;
 use super::unit::{Unit, property};
 use super::{
-    POLL_INTERVAL, failed, guard, is_success, jobs, journal, leftovers, runs_once_settled,
+    POLL_INTERVAL, failed, is_success, jobs, journal, leftovers, runs_once_settled, wanted,
 };
 
 /// Targets can nest without a limit.
@@ -85,7 +85,7 @@ pub(super) async fn of(unit: &Unit) -> zbus::Result<Vec<Part>> {
         && parts.len() < PARTS_MAX
     {
         let is_known = name == unit.name || parts.iter().any(|part| part.unit.name == name);
-        if is_known || !may_guard(&name) || guard::is_resource(&name) {
+        if is_known || !may_guard(&name) || wanted::is_resource(&name) {
             continue;
         }
         let part = Unit::load(&name).await?;
@@ -179,7 +179,7 @@ pub(super) async fn flaw(unit: &Unit) -> zbus::Result<Option<String>> {
 
             let mut loose = related(unit, &["Wants", "Requires"]).await?;
             loose.retain(|other| {
-                kind(other) == "service" && may_guard(other) && !guard::is_resource(other)
+                kind(other) == "service" && may_guard(other) && !wanted::is_resource(other)
             });
             Ok(loose.first().map(|other| {
                 format!(

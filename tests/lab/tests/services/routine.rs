@@ -2,11 +2,81 @@
 
 use std::time::Duration;
 
-use super::rows::{Service, test_each};
+use super::rows::{self, Service};
 use super::table::create;
 use super::{RECOVERY_TIME, Site, USER};
 
-test_each!(go_through_routine);
+#[test]
+#[ignore = "needs root and packages"]
+fn nginx() {
+    go_through_routine(&rows::NGINX);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn apache() {
+    go_through_routine(&rows::APACHE);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn haproxy() {
+    go_through_routine(&rows::HAPROXY);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn squid() {
+    go_through_routine(&rows::SQUID);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn postfix() {
+    go_through_routine(&rows::POSTFIX);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn bind() {
+    go_through_routine(&rows::BIND);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn dnsmasq() {
+    go_through_routine(&rows::DNSMASQ);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn redis() {
+    go_through_routine(&rows::REDIS);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn mariadb() {
+    go_through_routine(&rows::MARIADB);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn samba() {
+    go_through_routine(&rows::SAMBA);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn mosquitto() {
+    go_through_routine(&rows::MOSQUITTO);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn zabbix() {
+    go_through_routine(&rows::ZABBIX);
+}
 
 fn go_through_routine(service: &Service) {
     let (site, active) = &create(&format!("r-{}", service.name), service);

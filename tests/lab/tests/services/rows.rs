@@ -189,29 +189,9 @@ pub(super) const ZABBIX: Service = Service {
             runuser -u postgres -- psql -c "create user zabbix password 'secret'" -c 'create database zabbix owner zabbix'
             zcat schema.sql.gz images.sql.gz data.sql.gz | runuser -u zabbix -- psql -q zabbix"#,
     request: super::application::ZABBIX_REQUEST,
-    settings: "check=tcp://localhost:10051 files=/etc/zabbix/zabbix_server.conf.d",
-    edit: ("/etc/zabbix/zabbix_server.conf.d/edit.conf", "StatsAllowedIP=10.77.0.3"),
+    settings: "check=tcp://localhost:10051 files=/etc/zabbix",
+    edit: ("/etc/zabbix/zabbix_server.conf", "StatsAllowedIP=10.77.0.3"),
     edited_request: r#"bash -c 'exec 3<>/dev/tcp/$ADDRESS/10051
             printf "ZBXD\1\32\0\0\0\0\0\0\0{\"request\":\"zabbix.stats\"}" >&3; grep -a boottime <&3'"#,
     ..DEFAULTS
 };
-
-/// Makes each row a test of this function, so that it can be selected.
-macro_rules! test_each {
-    ($test:ident) => {
-        test_each!(
-            $test: nginx NGINX, apache APACHE, haproxy HAPROXY, squid SQUID, postfix POSTFIX, bind BIND, dnsmasq DNSMASQ,
-            redis REDIS, mariadb MARIADB, samba SAMBA, mosquitto MOSQUITTO, zabbix ZABBIX
-        );
-    };
-    ($test:ident: $($name:ident $row:ident),*) => {
-        $(
-            #[test]
-            #[ignore = "needs root and packages"]
-            fn $name() {
-                $test(&super::rows::$row);
-            }
-        )*
-    };
-}
-pub(super) use test_each;

@@ -3,10 +3,80 @@
 
 use tests_lab::CLIENT;
 
-use super::rows::{Service, test_each};
+use super::rows::{self, Service};
 use super::{ADDRESS, RECOVERY_TIME, Site, USER, lab};
 
-test_each!(live_through);
+#[test]
+#[ignore = "needs root and packages"]
+fn nginx() {
+    live_through(&rows::NGINX);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn apache() {
+    live_through(&rows::APACHE);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn haproxy() {
+    live_through(&rows::HAPROXY);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn squid() {
+    live_through(&rows::SQUID);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn postfix() {
+    live_through(&rows::POSTFIX);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn bind() {
+    live_through(&rows::BIND);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn dnsmasq() {
+    live_through(&rows::DNSMASQ);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn redis() {
+    live_through(&rows::REDIS);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn mariadb() {
+    live_through(&rows::MARIADB);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn samba() {
+    live_through(&rows::SAMBA);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn mosquitto() {
+    live_through(&rows::MOSQUITTO);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn zabbix() {
+    live_through(&rows::ZABBIX);
+}
 
 fn live_through(service: &Service) {
     let (site, first) = &create(service.name, service);
