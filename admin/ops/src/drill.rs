@@ -3,13 +3,18 @@
 mod html;
 mod report;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use common_text::format::duration;
+use admin_base::agents::Agent;
+use admin_base::rules::{Agents, Installed};
+use cib_model::server_check::Protocol;
+use cib_model::{FenceAgent, WATCHDOG_DEVICE};
+use common_text::format::{duration, listed};
 use common_text::{command, single_line};
 use crm_api::inquiry::{HostQuestion, Silence};
+use crm_fencer::{Configuration, Device};
 use crm_health::ClusterState;
 use crm_health::drill::NoPlan;
 use crm_health::status::Status;
@@ -22,7 +27,7 @@ use crm_service::{Code, Severity};
 use serde::Serialize;
 use workloads_list::Drill;
 
-pub use self::report::{Client, Entry, Report, Step, Verdict, last, summary_of};
+pub use self::report::{Client, Entry, Report, Step, Verdict, all, find, last, summary_of};
 use crate::judge::readiness;
 use crate::shared::edit::no_such;
 use crate::state::{inquiry, procedure_list};
@@ -58,8 +63,10 @@ pub struct Preview {
     pub steps: Vec<PlannedStep>,
     /// How the services are used, as sentences.
     pub clients: Vec<String>,
-    /// What the drill leaves out.
+    /// What the user should know, including `not_tested`.
     pub remarks: Vec<String>,
+    /// What the drill leaves out.
+    pub not_tested: Vec<String>,
     /// The sum over all steps, of which most interrupt only one service.
     pub downtime_ms: u64,
     /// Whether some operation has never been measured, so that the downtime is longer.
@@ -80,6 +87,8 @@ pub struct PlannedStep {
     pub is_minimum: bool,
     /// Why it would not be caused.
     pub reason: Option<String>,
+    /// The other services that a move or a kill interrupts.
+    pub also_interrupts: Vec<String>,
 }
 
 /// Checks that a drill may begin, and draws up its plan.
@@ -91,7 +100,6 @@ pub fn preview(
     scope: &Scope,
     policy: DisruptionPolicy,
 ) -> anyhow::Result<Preview> {
-    cluster.ensure_live()?;
     cluster.ensure_live()?;
     let mut state = readiness::read(cluster)?;
     ensure_healthy(&state, policy)?;
@@ -108,21 +116,53 @@ pub fn preview(
         hosts.answers.into_iter().map(|(node, answer)| (node, answer.listeners)),
     );
 
-    let plan = crm_health::drill::plan(&state, scope, &listeners, obstacles)
+    let mut plan = crm_health::drill::plan(&state, scope, &listeners, obstacles)
         .map_err(|why| no_plan(scope, &why))?;
     if plan.events.is_empty() {
-        let why = if plan.remarks.is_empty() {
+        let omissions = scope.omissions();
+        plan.untested.retain(|sentence| !omissions.contains(sentence));
+        let why = if plan.untested.is_empty() {
             "No service runs on a single node.".to_owned()
         } else {
-            plan.remarks.join(" ")
+            plan.untested.join(" ")
         };
         return Err(ErrorKind::Refused.error(format!("there is nothing to try. {why}")));
+    }
+
+    if scope.is_hard {
+        plan.switchable = switchable_nodes(&state);
     }
 
     let seen = crm_health::guard::observe(workloads_list::ALL, &state.facts);
     let preview = Preview::of(plan, &seen);
     ensure_unguarded(&preview, &seen, policy)?;
     Ok(preview)
+}
+
+/// The nodes of which every fence device can leave the power off. A watchdog only steps in if those fail.
+fn switchable_nodes(state: &ClusterState) -> BTreeSet<String> {
+    let config = Configuration::from(cib_model::fencing(state.cib.root(), state.now));
+    let mut agents = BTreeMap::new();
+    let mut can_leave_off = |device: &Device| {
+        let known = agents.entry(device.agent.clone()).or_insert_with(|| {
+            let agent =
+                Agent { class: "stonith".to_owned(), provider: None, name: device.agent.clone() };
+            FenceAgent::from_metadata(&Installed.metadata(&agent)?)
+        });
+        known.as_ref().is_some_and(|agent| device.can_leave_off(agent))
+    };
+
+    let mut nodes = BTreeSet::new();
+    for node in state.view.nodes.iter().map(|node| &*node.name) {
+        let is_own = |device: &&Device| {
+            device.id != WATCHDOG_DEVICE && device.covers(node, None) != Some(false)
+        };
+        let own = Vec::from_iter(config.devices.values().filter(is_own));
+        if !own.is_empty() && own.into_iter().all(&mut can_leave_off) {
+            nodes.insert(node.to_owned());
+        }
+    }
+    nodes
 }
 
 /// A running server may have a configuration with which it would not start again.
@@ -233,11 +273,13 @@ impl Preview {
                 forecast_ms: None,
                 is_minimum: false,
                 reason: None,
+                also_interrupts: Vec::new(),
             };
             match expectation(&plan, seen, position) {
                 Some(Ok(expected)) => {
                     step.forecast_ms = Some(expected.downtime_ms);
                     step.is_minimum = expected.is_minimum;
+                    step.also_interrupts = plan.bystanders(event, &expected);
                     duration_ms += expected.downtime_ms + STEP_OVERHEAD_MS;
                     for node in expected.lost {
                         duration_ms += boot_ms(seen, &node);
@@ -254,7 +296,8 @@ impl Preview {
 
         Preview {
             clients: clients(&plan),
-            remarks: plan.remarks.clone(),
+            remarks: [&plan.remarks[..], &plan.untested].concat(),
+            not_tested: plan.untested.clone(),
             downtime_ms: steps.iter().filter_map(|step| step.forecast_ms).sum(),
             is_minimum: steps.iter().any(|step| step.is_minimum),
             duration_ms,
@@ -346,6 +389,13 @@ fn clients(plan: &Plan) -> Vec<String> {
         }
     }
 
+    let is_tried = |method: &Method| matches!(method, Method::Port { request: Some(request), .. } if request.protocol == Protocol::Web);
+    if plan.probes.iter().any(|probe| is_tried(&probe.method)) {
+        sentences.push(
+            "A port of an unknown protocol first gets one HTTP request and one TLS handshake."
+                .to_owned(),
+        );
+    }
     if plan.probes.iter().any(|probe| probe.service.is_none()) {
         sentences.push(
             "Your command is run again and again during each step, as root on one of the nodes."
@@ -360,7 +410,16 @@ impl fmt::Display for Preview {
         let mut rows = vec![["step".to_owned(), "forecast".to_owned()]];
         for step in &self.steps {
             let forecast = match (step.forecast_ms, &step.reason) {
-                (Some(ms), _) => report::forecast_text(ms, step.is_minimum),
+                (Some(ms), _) if step.also_interrupts.is_empty() => {
+                    report::forecast_text(ms, step.is_minimum)
+                }
+                (Some(ms), _) => {
+                    format!(
+                        "{}, also interrupts {}",
+                        report::forecast_text(ms, step.is_minimum),
+                        listed(&step.also_interrupts)
+                    )
+                }
                 (None, reason) => format!("NOT CAUSED: {}", reason.as_deref().unwrap_or_default()),
             };
             rows.push([step.title.clone(), forecast]);
@@ -370,7 +429,7 @@ impl fmt::Display for Preview {
         }
 
         writeln!(f)?;
-        for sentence in self.clients.iter().chain(&self.remarks) {
+        for sentence in self.clients.iter().chain(&self.plan.remarks) {
             writeln!(f, "{}", single_line(sentence))?;
         }
         writeln!(
@@ -383,6 +442,9 @@ impl fmt::Display for Preview {
                 "The drill goes on if this command's node is restarted. For the result, then run {}.",
                 command!("systole drill report")
             )?;
+        }
+        if !self.not_tested.is_empty() {
+            writeln!(f, "{}", report::not_tested_text(&self.not_tested))?;
         }
         write!(
             f,

@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::server_check::Protocol;
+
 /// The built-in agent with the clients for TCP, HTTP and commands. No resource uses it.
 pub const AGENT: &str = "client";
 pub const WATCH: &str = "watch";
@@ -33,6 +35,12 @@ pub mod parameter {
     pub const PROTOCOL: &str = "drill_protocol";
     /// The whole [`Request`](crate::server_check::Request) as JSON. Without it, the two above stand for one.
     pub const REQUEST: &str = "drill_request";
+    /// The [`Baseline::impression`](super::Baseline) with which each answer is compared.
+    pub const BASELINE: &str = "drill_baseline";
+    /// The names of the nodes, separated by spaces. An answer may differ in those.
+    pub const NODES: &str = "drill_nodes";
+    /// The seconds that a client may wait for its first success, if that is more than [`FIRST_SUCCESS`](super::FIRST_SUCCESS).
+    pub const PATIENCE: &str = "drill_patience";
     pub const COMMAND: &str = "drill_command";
 }
 
@@ -41,6 +49,8 @@ pub const FIRST_SUCCESS: Duration = Duration::from_secs(10);
 /// A service counts as back once it has answered for this long. A server whose port is taken, or whose first request
 /// crashes it, often lives for a moment.
 pub const STEADY: Duration = Duration::from_secs(2);
+/// How long clients are kept out by something that no slow start explains, such as a firewall.
+pub const LASTING: Duration = Duration::from_secs(20);
 /// Answers come ten times a second, so a longer silence is an interruption even if no request has failed.
 const STALL: Duration = Duration::from_millis(500);
 /// A shorter time of service between two interruptions is of no use to clients, and so does not separate them.
@@ -58,12 +68,54 @@ pub struct Measurement {
     pub lag_ms: u64,
     /// Its last error, if it was not served in the end. The last outage has then not ended.
     pub unserved: Option<String>,
+    /// What kind of error that was, if the client can tell.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trouble: Option<Trouble>,
+    /// The time until its first success.
+    pub waited_ms: u64,
+    /// Only from the first round of a drill.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub baseline: Option<Baseline>,
     /// Whether its last reply was a success in the server's protocol, and not only an open port or an error.
     pub is_answered: bool,
     /// For a client that writes.
     pub commits: Option<Commits>,
     /// Why those could not be read back.
     pub unreviewed: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Trouble {
+    /// Its packets get no reaction, or are prohibited.
+    Blocked,
+    /// The host says that nothing listens on the port.
+    Refused,
+    /// The port is open, but the server is silent or answers with errors.
+    Failing,
+    /// The server has another certificate, key or data than before.
+    Different,
+}
+
+impl Trouble {
+    /// Whether a server that is still starting could cause it.
+    pub fn may_pass(self) -> bool {
+        matches!(self, Trouble::Refused | Trouble::Failing)
+    }
+}
+
+/// How the active node has answered before the drill.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Baseline {
+    pub protocol: Protocol,
+    /// If it was an error: which one.
+    pub error: Option<String>,
+    /// The error is that of a gateway which cannot reach its server.
+    pub lacks_backend: bool,
+    /// What the answers could not show, as a noun phrase.
+    pub unseen: Option<String>,
+    /// Only the clients read this.
+    pub impression: String,
 }
 
 /// The time between two successes.
@@ -162,6 +214,7 @@ impl Tally {
         }
 
         let lag = self.finished_at.map(|at| self.served_since.saturating_sub(at));
+        self.measurement.waited_ms = millis(self.first_success.unwrap_or(now));
         self.measurement.lag_ms = millis(lag.unwrap_or_default());
         self.measurement
     }

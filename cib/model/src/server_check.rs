@@ -45,6 +45,8 @@ pub enum Protocol {
     Smb,
     /// A port of a web server or proxy. Its first reply shows which of the others it speaks.
     Web,
+    /// Any other protocol over UDP. Only a drill asks it, with an empty datagram.
+    Datagram,
     /// Nothing is sent, because any request might be taken for data.
     Unknown,
 }
@@ -53,7 +55,8 @@ pub enum Protocol {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reaction {
     Answer(Reply),
-    /// A server of an unknown protocol has accepted the connection, and closed it after the client.
+    /// A server of an unknown protocol has accepted the connection, and closed it after the client. Or nothing has
+    /// rejected a datagram.
     Accepted,
     /// The connection was refused, or the time ran out.
     Silence(String),
@@ -71,6 +74,10 @@ pub struct Reply {
     /// Why a client would not have been served, such as `HTTP status 503`.
     pub error: Option<String>,
     pub certificate: Option<Certificate>,
+    /// That certificate in DER.
+    pub certificate_der: Vec<u8>,
+    /// The greeting, or the HTTP response after its status. Empty if that has not arrived in time.
+    pub content: Vec<u8>,
 }
 
 /// The certificate that a server presents as its own.
@@ -85,7 +92,14 @@ pub struct Certificate {
 
 impl Reply {
     pub fn good(protocol: Protocol) -> Reply {
-        Reply { protocol, http_status: None, error: None, certificate: None }
+        Reply {
+            protocol,
+            http_status: None,
+            error: None,
+            certificate: None,
+            certificate_der: Vec::new(),
+            content: Vec::new(),
+        }
     }
 
     pub fn bad(protocol: Protocol, error: impl Into<String>) -> Reply {
@@ -99,7 +113,18 @@ const WEB_PROGRAMS: [&str; 10] = [
     "varnishd",
 ];
 
+/// Collectors of logs and metrics, printers, and replication between databases. They would store or trust any text.
+const SINK_PROGRAMS: [&str; 6] =
+    ["carbon-cache", "fluentd", "mariadbd", "mysqld", "rsyslogd", "syslog-ng"];
+const SINK_PORTS: [u16; 13] =
+    [53, 514, 515, 601, 2003, 2004, 5044, 5140, 5170, 6514, 8125, 9100, 24224];
+
 impl Protocol {
+    /// Whether a drill may try HTTP and TLS once on a port whose protocol is not known.
+    pub fn may_be_tried(program: &str, port: u16) -> bool {
+        !SINK_PROGRAMS.contains(&program) && !SINK_PORTS.contains(&port)
+    }
+
     /// What is harmless to say to a program on one of its TCP ports.
     pub fn expected(program: &str, port: u16) -> Protocol {
         match (program, port) {
@@ -128,10 +153,16 @@ impl Protocol {
         matches!(self, Protocol::Http | Protocol::Https | Protocol::Dns)
     }
 
+    pub fn is_udp(self) -> bool {
+        matches!(self, Protocol::Dns | Protocol::Datagram)
+    }
+
     /// A plural noun phrase.
     pub fn requests(self) -> &'static str {
         match self {
-            Protocol::Http | Protocol::Web => "HTTP requests",
+            Protocol::Http => "HTTP requests",
+            Protocol::Web => "requests",
+            Protocol::Datagram => "UDP datagrams",
             Protocol::Https => "HTTPS requests",
             Protocol::Tls => "TLS handshakes",
             Protocol::Dns => "DNS queries",

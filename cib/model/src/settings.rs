@@ -90,6 +90,10 @@ pub const META: &[OptionDef] = &[
         Part::Controller,
         "Files and directories, separated by commas, that are kept the same on all nodes",
     ),
+    option("recovery-target", "", Check::Duration).without_default().about(
+        Part::Controller,
+        "Longest acceptable downtime after a single failure, with which forecasts, drills and incidents are compared",
+    ),
     option("container-attribute-target", "", Check::OneOf(&["host", "container"])).without_default().about(
         Part::Scheduler,
         "Whether resources in a container use the node attributes of the container or of its host",

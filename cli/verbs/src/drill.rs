@@ -1,4 +1,4 @@
-//! `systole drill`: proves the failover, and shows the last result.
+//! `systole drill`: proves the failover, and shows the results.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use nix::sys::signal::{SigSet, Signal};
 
 use crate::apply::prompt_yes_no;
 use crate::outcome::DECLINED;
-use crate::print_json;
 use crate::session::Session;
+use crate::{print_json, print_list};
 
 #[derive(clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -49,10 +49,14 @@ pub(crate) struct Args {
 
 #[derive(clap::Subcommand)]
 enum Verb {
-    /// Show the result of the last drill
+    /// List the last 12 drills
+    List,
+    /// Show the result of a drill
     ///
     /// The exit status is 0 if it has passed, 1 if not, and 105 if there has been none.
     Report {
+        /// The drill, as in `list` (default: the last one)
+        id: Option<String>,
         /// Print one page of HTML that needs no other file
         #[arg(long)]
         html: bool,
@@ -60,8 +64,10 @@ enum Verb {
 }
 
 pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
-    if let Some(Verb::Report { html }) = args.verb {
-        return show_last(session, html);
+    match &args.verb {
+        Some(Verb::Report { id, html }) => return show(session, id.as_deref(), *html),
+        Some(Verb::List) => return list(session),
+        None => {}
     }
 
     let scope = Scope {
@@ -140,14 +146,30 @@ fn cancel_on_signal(json: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn show_last(session: &mut Session, html: bool) -> anyhow::Result<i32> {
+fn list(session: &mut Session) -> anyhow::Result<i32> {
+    let reports = drill::all(&session.cib()?);
+    print_list(session.json, &reports, |report| {
+        let scope = report.scope.as_deref().unwrap_or("systole drill");
+        single_line(&format!("{}  {}  {scope}: {}", report.id, report.user, report.summary))
+            .to_string()
+    });
+    if reports.is_empty() && !session.json {
+        session.report("There has been no drill.");
+    }
+    Ok(exit::OK)
+}
+
+fn show(session: &mut Session, id: Option<&str>, html: bool) -> anyhow::Result<i32> {
     if html && session.json {
         return Err(ErrorKind::Usage.error("--html and --json cannot be used together"));
     }
     let none = || {
         no_such("there has been no drill; see its steps with 'systole drill --dry-run'".to_owned())
     };
-    let report = drill::last(session)?.ok_or_else(none)?;
+    let report = match id {
+        Some(id) => drill::find(session, id)?,
+        None => drill::last(session)?.ok_or_else(none)?,
+    };
 
     if html {
         outln!("{}", report.to_html());

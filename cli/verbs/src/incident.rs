@@ -76,6 +76,9 @@ fn print(incident: &Incident, is_full: bool) {
             incident.phases.iter().map(|it| format!("{} {}", it.name, duration(it.duration_ms)));
         outln!("Downtime: {downtime} ({})", phases.collect::<Vec<_>>().join(", "));
     }
+    for target in incident.targets.iter().take(max(3)) {
+        outln!("{}", target.sentence());
+    }
     let rows: Vec<_> =
         incident.resources.iter().map(|it| [it.name(), it.movement(), it.downtime()]).collect();
     let [first, second] =

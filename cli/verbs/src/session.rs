@@ -13,6 +13,7 @@ use admin_base::cib::FileCib;
 use admin_base::exit;
 use admin_base::rules::{Change, Installed, Writer};
 use admin_ops::fence::audit;
+use admin_ops::judge::faults::targets;
 use admin_ops::judge::verify;
 use admin_ops::operate::command::Command;
 use admin_ops::shared::edit::{each, refusal, refused, without_secrets};
@@ -375,7 +376,9 @@ impl Session {
             trial::add_objections(&mut review, &mut self.cluster, before, after)?;
         }
 
-        let Some(reasons) = review.refusal("\n") else { return Ok(review.warning_texts()) };
+        let Some(reasons) = review.refusal("\n") else {
+            return Ok([review.warning_texts(), targets::warnings(self, before, after)].concat());
+        };
         let reason =
             format!("{reasons}\nnothing was changed; use --force to make the change anyway");
         Err(ErrorKind::Refused.error(reason))

@@ -1,11 +1,14 @@
 //! Reads certificates, and makes a self-signed one for a server that has none configured.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair};
 use x509_cert::certificate::{CertificateInner, Raw};
 use x509_cert::der::Decode;
-use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
+use x509_cert::der::oid::db::rfc4519::{COMMON_NAME, ORGANIZATION_NAME};
+use x509_cert::ext::pkix::SubjectAltName;
+use x509_cert::ext::pkix::name::GeneralName;
 
 /// Ten years; long, so that users need not accept a new fingerprint.
 const VALIDITY: Duration = Duration::from_secs(10 * 365 * 86_400);
@@ -56,6 +59,43 @@ pub fn common_name(der: &[u8]) -> Option<String> {
     String::from_utf8(name.value.value().to_vec()).ok()
 }
 
+/// What a client judges a certificate by, besides its dates.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Identity {
+    /// Its host names and addresses, or else its common name.
+    pub names: Vec<String>,
+    /// The issuer's organization, because an authority has several intermediates. `None` if it is self-signed.
+    pub authority: Option<String>,
+}
+
+pub fn identity(der: &[u8]) -> Option<Identity> {
+    let certificate = parse(der)?;
+    let signed = certificate.tbs_certificate();
+
+    let alternatives = signed.get_extension::<SubjectAltName>().ok().flatten();
+    let text_of = |name: GeneralName| match name {
+        GeneralName::DnsName(name) => Some(name.to_string()),
+        GeneralName::IpAddress(bytes) => match <[u8; 4]>::try_from(bytes.as_bytes()) {
+            Ok(short) => Some(IpAddr::from(short).to_string()),
+            Err(_) => Some(IpAddr::from(<[u8; 16]>::try_from(bytes.as_bytes()).ok()?).to_string()),
+        },
+        _ => None,
+    };
+    let mut names =
+        Vec::from_iter(alternatives.into_iter().flat_map(|(_, all)| all.0).filter_map(text_of));
+    if names.is_empty() {
+        names.extend(common_name(der));
+    }
+
+    let issuer = signed.issuer();
+    let organization = issuer.iter().find(|attribute| attribute.oid == ORGANIZATION_NAME);
+    let authority = match organization {
+        Some(attribute) => String::from_utf8_lossy(attribute.value.value()).into_owned(),
+        None => issuer.to_string(),
+    };
+    Some(Identity { names, authority: (issuer != signed.subject()).then_some(authority) })
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -85,6 +125,8 @@ mod tests {
             verifier.verify_server_cert(&own, &[], &name, &[], at).is_ok()
         };
         assert!(accepted("node1", now) && accepted("10.0.0.1", now) && accepted("fd00::1", now));
+        let names = ["node1", "10.0.0.1", "fd00::1"].map(str::to_owned).to_vec();
+        assert_eq!(identity(&own), Some(Identity { names, authority: None }));
         assert!(!accepted("node2", now) && !accepted("node1", now + 11 * 365 * 86_400));
     }
 

@@ -196,6 +196,9 @@ pub struct Listener {
     pub is_replaced: bool,
 }
 
+/// The default of `ip_local_port_range`. A port from there on was mostly chosen by the kernel, and changes with each start.
+pub const EPHEMERAL_PORTS_FROM: u16 = 32768;
+
 impl Listener {
     /// A TCP socket of which nothing more is known.
     pub fn on(address: SocketAddr) -> Listener {

@@ -255,6 +255,17 @@ impl Device {
         stays_off.then_some("off")
     }
 
+    /// Whether it switches the power off, and on again, in two separate operations.
+    pub fn can_leave_off(&self, agent: &FenceAgent) -> bool {
+        let is_plain = |action: &&str| {
+            agent.has(action) && self.renamed(action).is_none_or(|own| own == *action)
+        };
+        self.may_switch_power()
+            && !self.must_unfence(Some(agent))
+            && self.renamed("reboot").is_none_or(|own| own == "reboot")
+            && ["off", "on"].iter().all(is_plain)
+    }
+
     /// The pairs of `pcmk_host_map`: node name and the device's name for that node.
     fn host_map(&self) -> Vec<(String, String)> {
         host_pairs(self.param("pcmk_host_map").unwrap_or_default())

@@ -317,6 +317,20 @@ impl Prospect {
         }
     }
 
+    /// Takes the delays from a configuration that is not in effect yet. A device is recognized by its agent.
+    pub fn suppose_delays(&mut self, config: &Configuration, node: &str) {
+        for known in self.methods.iter_mut().flatten() {
+            let is_same = |device: &&Device| {
+                Some(&device.agent) == known.details.agent.as_ref()
+                    && device.covers(node, None) != Some(false)
+            };
+            if let [device] = Vec::from_iter(config.devices.values().filter(is_same))[..] {
+                let supposed = DeviceProspect::of(device, node);
+                (known.delay, known.random_delay) = (supposed.delay, supposed.random_delay);
+            }
+        }
+    }
+
     /// An agent of which it is not known whether its device fails together with the node's host.
     pub fn unknown_agent(&self) -> Option<&str> {
         let mut devices = self.methods.iter().flatten();

@@ -13,7 +13,7 @@ use cib_model::known_agents::{self, AgentKind};
 use crm_api::inquiry::Listener;
 use crm_procedures::edit;
 use crm_procedures::kinds::drill::{
-    Event, Method, Obstacle, PROBES_MAX, Plan, Probe, STEPS_MAX, Unit,
+    Event, Method, Obstacle, PROBES_MAX, Plan, Probe, STEPS_MAX, Unit, foresight,
 };
 use crm_procedures::kinds::fence_drill::{DrillResult, WATCHDOG_ATTRIBUTE};
 use crm_scheduler::overview::{NodeSort, RscView};
@@ -38,6 +38,39 @@ pub struct Scope {
     /// The user's own test.
     pub command: Option<String>,
     pub timeout_s: u64,
+}
+
+impl Scope {
+    /// Without the user's test, which may contain a password.
+    fn command_line(&self) -> String {
+        let mut words = vec!["systole drill".to_owned()];
+        words.extend(self.is_hard.then(|| "--hard".to_owned()));
+        words.extend(self.is_guided.then(|| "--guided".to_owned()));
+        words.extend(self.service.iter().map(|name| format!("--service {name}")));
+        words.extend(self.node.iter().map(|name| format!("--node {name}")));
+        words.extend(self.command.iter().map(|_| "--probe COMMAND".to_owned()));
+        words.join(" ")
+    }
+
+    /// What a drill without these limits would test, as sentences.
+    pub fn omissions(&self) -> Vec<String> {
+        let mut sentences = Vec::new();
+        if !self.is_hard {
+            sentences.push(
+                "The crash of a service, and a node that is switched off or cut off: use --hard."
+                    .to_owned(),
+            );
+        }
+        if !self.is_guided {
+            sentences.push("A pulled power cord or network cable: use --guided.".to_owned());
+        }
+        sentences
+            .extend(self.service.iter().map(|name| format!("The services other than {name}.")));
+        sentences.extend(
+            self.node.iter().map(|name| format!("Moves and failures that do not concern {name}.")),
+        );
+        sentences
+    }
 }
 
 /// Why there is no plan.
@@ -102,7 +135,7 @@ pub fn plan(
     for members in all.iter().filter(|members| is_chosen(members) || is_hit(members)) {
         let name = &members.unit.name;
         match exemptions.units.get(name) {
-            Some(reason) => planner.plan.remarks.push(format!("{name} is left out: {reason}.")),
+            Some(reason) => planner.plan.untested.push(format!("{name} is left out: {reason}.")),
             None => tested.push(members),
         }
     }
@@ -118,14 +151,21 @@ pub fn plan(
     if !victims.is_empty() {
         planner.add_node_failures(&victims);
     }
-    planner.add_probes(&tested, listeners);
+    planner.plan.units = all.iter().map(|members| members.unit.clone()).collect();
+    planner.plan.timeout_s = scope.timeout_s;
 
-    let mut plan = planner.plan;
+    let bystanders = if scope.service.is_some() { planner.bystanders() } else { BTreeSet::new() };
+    let is_new = |members: &&Members| tested.iter().all(|own| own.unit != members.unit);
+    let others = Vec::from_iter(
+        all.iter().filter(is_new).filter(|members| bystanders.contains(&members.unit.name)),
+    );
+    planner.add_probes(&[tested, others].concat(), listeners);
+    planner.plan.untested.extend(scope.omissions());
+
+    let plan = Plan { scope: scope.command_line(), ..planner.plan };
     if plan.events.len() > STEPS_MAX {
         return Err(NoPlan::TooLarge(plan.events.len()));
     }
-    plan.units = all.into_iter().map(|members| members.unit).collect();
-    plan.timeout_s = scope.timeout_s;
     Ok(plan)
 }
 
@@ -176,14 +216,14 @@ impl Planner<'_> {
         BTreeSet::from_iter(nodes)
     }
 
-    /// Adds a remark if the drill must not drain a node.
+    /// Notes it if the drill must not drain a node.
     fn may_take_down(&mut self, node: &str) -> bool {
         let Some(reason) = self.exemptions.from_drains.get(node) else { return true };
-        self.remark(format!("{node} is not taken down: {reason}."));
+        self.leave_out(format!("{node} is not taken down: {reason}."));
         false
     }
 
-    /// Adds a remark if one of the nodes that a failure may cost must not fail.
+    /// Notes it if one of the nodes that a failure may cost must not fail.
     fn may_fail(&mut self, node: &str, kind: Kind) -> bool {
         let loss = forecast::Event::loss(kind, [node]);
         let mut lost = expectation(self.cluster, &loss).unwrap_or_default().lost;
@@ -191,7 +231,7 @@ impl Planner<'_> {
 
         for node in lost {
             if let Some(reason) = self.exemptions.from_failures.get(&node) {
-                self.remark(format!("No step makes {node} fail: {reason}."));
+                self.leave_out(format!("No step makes {node} fail: {reason}."));
                 return false;
             }
             if !self.may_take_down(&node) {
@@ -201,9 +241,9 @@ impl Planner<'_> {
         true
     }
 
-    fn remark(&mut self, sentence: String) {
-        if !self.plan.remarks.contains(&sentence) {
-            self.plan.remarks.push(sentence);
+    fn leave_out(&mut self, sentence: String) {
+        if !self.plan.untested.contains(&sentence) {
+            self.plan.untested.push(sentence);
         }
     }
 
@@ -246,18 +286,31 @@ impl Planner<'_> {
         let Unit { name, home, .. } = &members.unit;
         let mut targets = self.targets(members);
         if targets.is_empty() {
-            self.plan
-                .remarks
-                .push(format!("{name} is not moved, because no other node may run it."));
+            self.leave_out(format!("{name} is not moved, because no other node may run it."));
         }
 
         targets.retain(|node| self.is_in_scope(node) || self.is_in_scope(home));
         if !targets.is_empty() {
             targets.push(home.clone());
         }
+        if members.unit.switches.is_some() && !targets.is_empty() {
+            self.plan.remarks.push(format!("Each switchover of {name} ends its sessions, and aborts a long transaction that is open."));
+        }
         self.plan
             .events
             .extend(targets.into_iter().map(|to| Event::Move { service: name.clone(), to }));
+    }
+
+    /// The services that the moves of others would interrupt.
+    fn bystanders(&self) -> BTreeSet<String> {
+        let seen = crate::guard::observe(self.cluster.workloads, &self.cluster.facts);
+        let mut names = BTreeSet::new();
+        for event in self.plan.events.iter().filter(|event| !event.takes_node_down()) {
+            if let Ok(expectation) = foresight::expectation(&self.plan, &seen, event) {
+                names.extend(self.plan.bystanders(event, &expectation));
+            }
+        }
+        names
     }
 
     fn add_return(&mut self, node: &str) {
@@ -276,9 +329,20 @@ impl Planner<'_> {
 
         let mut unkillable = Vec::new();
         for at in &members.services {
-            let own = &self.survey.services[*at];
-            let rsc = &self.cluster.view.resources[own.placed[0]];
+            let (survey, cluster) = (self.survey, self.cluster);
+            let own = &survey.services[*at];
+            let rsc = &cluster.view.resources[own.placed[0]];
             if self.cluster.view.resources[own.top].promotable {
+                continue;
+            }
+
+            let monitors = rsc.def.ops.iter().filter(|op| &*op.name == "monitor");
+            let mut policies = monitors.filter_map(|op| op.on_fail.as_deref());
+            if let Some(policy) = policies.find(|policy| !policy.starts_with("restart")) {
+                let name = own.name;
+                self.leave_out(format!(
+                    "The drill does not kill {name}: its monitor has on-fail={policy}."
+                ));
                 continue;
             }
 
@@ -304,7 +368,7 @@ impl Planner<'_> {
 
         if !unkillable.is_empty() {
             let names = joined(&unkillable, "or");
-            self.plan.remarks.push(format!(
+            self.leave_out(format!(
                 "The drill does not kill {names}: the agent does not name a process."
             ));
         }
@@ -368,7 +432,7 @@ impl Planner<'_> {
         }
         if self.scope.is_hard && self.cluster.is_on_corosync {
             let remark = "No node is cut off, because Corosync carries the cluster's traffic. Pull a cable with --guided.";
-            self.plan.remarks.push(remark.to_owned());
+            self.plan.untested.push(remark.to_owned());
         }
     }
 
@@ -394,12 +458,21 @@ impl Planner<'_> {
         let servers = crate::servers::all(&self.cluster.cib, &self.cluster.view, None);
         for members in tested {
             let name = &members.unit.name;
-            let methods = probes::of(self.cluster, self.survey, members, &servers, listeners);
-            if self.plan.probes.len() + methods.len() > PROBES_MAX {
-                self.plan.remarks.push(format!(
-                    "{name} has no client, because a drill has at most {PROBES_MAX}."
+            let (mut methods, left_out) =
+                probes::of(self.cluster, self.survey, members, &servers, listeners);
+            if !left_out.is_empty() {
+                let ports = joined(&Vec::from_iter(left_out.iter().map(u16::to_string)), "or");
+                self.leave_out(format!(
+                    "No client uses port {ports} of {name}, which may not move with it."
                 ));
-                continue;
+            }
+
+            let room = PROBES_MAX - self.plan.probes.len();
+            if methods.len() > room {
+                methods.truncate(room);
+                self.leave_out(format!(
+                    "{name} lacks clients, because a drill has at most {PROBES_MAX}."
+                ));
             }
             self.plan.probes.extend(
                 methods.into_iter().map(|method| Probe { service: Some(name.clone()), method }),
@@ -408,7 +481,7 @@ impl Planner<'_> {
 
         if self.plan.probes.iter().any(|probe| probe.service.is_some()) {
             let remark = "The clients are nodes. If a firewall treats those differently, add a --probe that asks from another host.";
-            self.plan.remarks.push(remark.to_owned());
+            self.plan.untested.push(remark.to_owned());
         }
     }
 }

@@ -26,10 +26,12 @@ mod notes;
 mod outcome;
 mod placement;
 mod plans;
+mod proofs;
 mod side;
 mod sites;
 mod suppose;
 pub mod table;
+pub mod targets;
 mod ties;
 mod votes;
 

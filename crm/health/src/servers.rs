@@ -188,7 +188,7 @@ fn allowed_nodes(view: &Overview, ix: usize) -> BTreeSet<String> {
     allowed
 }
 
-fn configured_timeout(def: &ResourceDef, action: &str) -> Option<Duration> {
+pub(crate) fn configured_timeout(def: &ResourceDef, action: &str) -> Option<Duration> {
     let own = def.ops.iter().filter(|op| *op.name == *action && !op.disabled());
     let longest = own.filter_map(|op| text::parse_ms(op.timeout.as_deref()?)).max()?;
     Some(Duration::from_millis(u64::try_from(longest).ok().filter(|ms| *ms > 0)?))

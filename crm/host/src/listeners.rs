@@ -5,14 +5,12 @@ use std::net::SocketAddr;
 
 use common_fs::processes::{self, Process};
 use common_fs::sockets::{self, State};
-use crm_api::inquiry::Listener;
+use crm_api::inquiry::{EPHEMERAL_PORTS_FROM, Listener};
 
 /// The answer goes over the ring.
 const LISTENERS_MAX: usize = 512;
 /// A server opens its listening sockets first, and may have a million connections.
 const DESCRIPTORS_MAX: usize = 256;
-/// A name server is the only one that can be asked over UDP.
-const DNS_PORT: u16 = 53;
 /// systemd also has the sockets of the services that it activates.
 const INIT: i32 = 1;
 
@@ -22,7 +20,11 @@ pub fn all() -> Vec<Listener> {
     for socket in sockets::tcp().filter(|socket| socket.state == State::Listening) {
         by_inode.insert(socket.inode, (socket.local, false));
     }
-    for socket in sockets::udp().filter(|socket| socket.local.port() == DNS_PORT) {
+    // A socket for UDP does not say whether it is a server's.
+    let may_serve = |local: SocketAddr, peer: SocketAddr| {
+        peer.port() == 0 && local.port() < EPHEMERAL_PORTS_FROM
+    };
+    for socket in sockets::udp().filter(|socket| may_serve(socket.local, socket.peer)) {
         by_inode.insert(socket.inode, (socket.local, true));
     }
 

@@ -15,6 +15,7 @@ use crm_api::inquiry::Listener;
 use crm_executor::{Operation, Outcome, RunId, Status, code};
 use membership_base::Instant;
 
+pub use self::watch::WARM_UP;
 use self::watch::Watch;
 use crate::job::{Ask, Job};
 use crate::ports;
@@ -285,7 +286,9 @@ impl Answers {
         for running in self.running.values_mut() {
             let Some(server) = running.watch.server().cloned() else { continue };
             let was_replaced = running.watch.report.is_replaced;
-            if running.watch.set_listeners(&ports::owned(&server, &units, listeners)) {
+            let mut own = ports::owned(&server, &units, listeners);
+            own.retain(|listener| ports::request_for(listener).is_some());
+            if running.watch.set_listeners(&own) {
                 running.attempt = Attempt::Due(now);
                 no_later_than(&mut self.wake_at, now);
             }

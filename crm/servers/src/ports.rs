@@ -11,7 +11,7 @@ use crm_api::inquiry::Listener;
 use crate::server::Server;
 
 /// More ports of one server say little more about it.
-pub const PORTS_MAX: usize = 4;
+const PORTS_MAX: usize = 4;
 const DNS_PORT: u16 = 53;
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 

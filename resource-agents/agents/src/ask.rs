@@ -6,6 +6,7 @@ mod connection;
 mod dns;
 mod exchanges;
 mod greeting;
+pub(crate) mod identity;
 #[cfg(test)]
 mod tests;
 mod web;
@@ -32,6 +33,11 @@ pub fn ask(request: &Request, address: IpAddr, limits: Limits) -> Reaction {
     let address = SocketAddr::new(address, request.port);
     match request.protocol {
         Protocol::Dns => judge(request, limits.answer, dns::ask(request, address, limits.answer)),
+        Protocol::Datagram => match dns::exchange(address, &[], limits.answer) {
+            Ok(_) => Reaction::Answer(Reply::good(Protocol::Datagram)),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => Reaction::Accepted,
+            Err(error) => unconnected(&error),
+        },
         Protocol::Web => find_protocol(request, address, limits),
         _ => match TcpStream::connect_timeout(&address, limits.connect) {
             Ok(stream) => ask_over(stream, request, limits.answer),

@@ -4,6 +4,8 @@
 //! each client writes its round into the file of its slot once it has been served.
 
 mod command;
+mod impression;
+mod page;
 mod requests;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,7 +13,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use cib_model::drill_client::{self, FIRST_SUCCESS, Measurement, Tally, parameter};
+use cib_model::drill_client::{self, FIRST_SUCCESS, LASTING, Measurement, Tally, parameter};
 
 use self::requests::PortClient;
 use crate::metadata::Metadata;
@@ -93,13 +95,21 @@ fn watch_port(context: &Context, round: &str) -> Result<Measurement, Failure> {
         || control.read().is_ok_and(|text| text.is_some_and(|text| text.starts_with(&finished)));
 
     let was_finished = AtomicBool::new(false);
-    let measurement = watch(context, Pace { in_flight_max: 40, counts_stalls: true }, |_| {
+    let request = |_| {
         if is_finished() && !was_finished.swap(true, Ordering::Relaxed) {
             client.visit_again();
         }
         client.request()
-    })?;
-    Ok(Measurement { is_answered: client.is_answered(), ..measurement })
+    };
+    let may_pass = || client.trouble().is_none_or(|trouble| trouble.may_pass());
+    let measurement = watch_while(context, client.pace(), request, may_pass)?;
+
+    Ok(Measurement {
+        is_answered: client.is_answered(),
+        trouble: measurement.unserved.as_ref().and(client.trouble()),
+        baseline: client.take_baseline(),
+        ..measurement
+    })
 }
 
 fn begin(context: &Context, round: &str) -> Result<(), Failure> {
@@ -133,6 +143,16 @@ pub fn watch(
     pace: Pace,
     request: impl Fn(u64) -> Result<(), String> + Sync,
 ) -> Result<Measurement, Failure> {
+    watch_while(context, pace, request, || true)
+}
+
+/// As [`watch`]. It gives up early unless `may_pass` says that a slow start could explain its errors.
+fn watch_while(
+    context: &Context,
+    pace: Pace,
+    request: impl Fn(u64) -> Result<(), String> + Sync,
+    may_pass: impl Fn() -> bool,
+) -> Result<Measurement, Failure> {
     let mut client = Client::of(context, pace)?;
     let (sender, results) = mpsc::channel();
     let origin = Instant::now();
@@ -141,7 +161,7 @@ pub fn watch(
         let mut in_flight = 0;
         let mut due = Duration::ZERO;
         for number in 0.. {
-            if client.has_ended(origin.elapsed())? {
+            if client.has_ended(origin.elapsed(), may_pass())? {
                 break;
             }
 
@@ -170,6 +190,7 @@ struct Client<'a> {
     round: &'a str,
     pace: Pace,
     limit: Duration,
+    patience: Duration,
     control: StateFile,
     slot: StateFile,
     /// The control file has named this round. Until then, it may still have an earlier one.
@@ -184,6 +205,7 @@ impl<'a> Client<'a> {
             round: value(context, parameter::ROUND)?,
             pace,
             limit: seconds(context, parameter::LIMIT)?,
+            patience: seconds(context, parameter::PATIENCE).unwrap_or_default().max(FIRST_SUCCESS),
             control: control_file(context),
             slot: slot_file(context, value(context, parameter::SLOT)?),
             has_begun: false,
@@ -219,9 +241,10 @@ impl<'a> Client<'a> {
         Ok(())
     }
 
-    fn has_ended(&mut self, now: Duration) -> Result<bool, Failure> {
+    fn has_ended(&mut self, now: Duration, may_pass: bool) -> Result<bool, Failure> {
+        let allowed = |time: Duration| if may_pass { time } else { time.min(LASTING) };
         if !self.tally.has_been_served() {
-            if now > FIRST_SUCCESS {
+            if now > allowed(self.patience) {
                 return Err(Failure::generic(self.tally.last_error()));
             }
             return Ok(false);
@@ -240,7 +263,7 @@ impl<'a> Client<'a> {
             return Ok(true);
         }
 
-        let is_overdue = self.tally.finished_at().is_some_and(|at| now > at + self.grace);
+        let is_overdue = self.tally.finished_at().is_some_and(|at| now > at + allowed(self.grace));
         Ok(now >= self.limit || is_overdue || self.tally.is_steady())
     }
 }

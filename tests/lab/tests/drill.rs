@@ -1,5 +1,8 @@
 //! `systole drill` on real daemons: what it measures, what it finds, and that it leaves nothing behind.
 
+mod answers;
+mod targets;
+
 use std::fs::Permissions;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt;
@@ -302,12 +305,13 @@ fn swapped_bmcs_leave_all_nodes_on() {
 
 #[test]
 #[ignore = "needs root and packages"]
-fn a_standby_or_maintenance_stops_the_drill() {
+fn a_standby_a_ban_or_maintenance_stops_the_drill() {
     let cluster = start("drill-standby", 2);
     let configured = configuration(&cluster);
 
     for (change, reversal, reason) in [
         ("node standby node2", "node unstandby node2", "node2 was put into standby"),
+        ("resource ban www node2 --force", "resource clear www", "www was moved or banned by hand"),
         (
             "property set maintenance-mode=true",
             "property set maintenance-mode=false",

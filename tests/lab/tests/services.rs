@@ -1,6 +1,7 @@
 //! Real services with the units and defaults of their Debian packages, which are installed in a system of their own.
 
 mod application;
+mod drills;
 mod files;
 mod routine;
 mod rows;

@@ -168,6 +168,8 @@ struct Faults {
     dumps: BTreeSet<NodeId>,
     /// Hosts whose fence device reports success without cutting the power.
     lying_bmcs: BTreeSet<NodeId>,
+    /// Two hosts, of which the fence device of each switches the other one.
+    swapped_bmcs: Option<[NodeId; 2]>,
     /// Hosts whose fence device sometimes hangs, or cuts the power and reports a failure.
     moody_bmcs: BTreeSet<NodeId>,
     agents_fail_per_mille: u64,

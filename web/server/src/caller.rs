@@ -5,7 +5,7 @@ use std::time::Duration;
 use admin_base::agents::Agent;
 use admin_base::rules::{Agents, Installed};
 use admin_ops::Cluster;
-use admin_ops::judge::faults::resilience;
+use admin_ops::judge::faults::{resilience, targets};
 use admin_ops::operate::command::Command;
 use admin_ops::recovery::{agent_state, undo};
 use admin_ops::shared::edit::{difference, no_such};
@@ -112,7 +112,21 @@ impl Writer {
         self,
         mut plan: impl FnMut(&mut Cluster, &Doc) -> anyhow::Result<Operation> + Send + 'static,
     ) -> ChangeResponse {
-        self.run(move |cluster, transaction| transaction.apply(cluster, &mut plan)).await
+        self.run(move |cluster, transaction| {
+            let mut planned = None;
+            let mut changed = transaction.apply(cluster, &mut |cluster, cib| {
+                let operation = plan(cluster, cib)?;
+                planned = Some((cib.clone(), operation.clone()));
+                Ok(operation)
+            })?;
+            if let Some((before, operation)) = planned
+                && let Ok(after) = admin_ops::writing::preview::after(&before, &operation)
+            {
+                changed.warnings.extend(targets::warnings(cluster, &before, &after));
+            }
+            Ok(changed)
+        })
+        .await
     }
 
     pub(crate) async fn command(self, command: Command) -> ChangeResponse {
@@ -146,6 +160,7 @@ impl Writer {
             // Simulate after the write, so that the delay causes no version conflict.
             if let Some((before, after)) = compared.filter(|_| !changed.changes.is_empty()) {
                 changed.warnings.extend(resilience::warnings(cluster, &before, &after));
+                changed.warnings.extend(targets::warnings(cluster, &before, &after));
             }
             Ok(Changed { left_alone, ..changed })
         })

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use admin_base::dates::Date;
 use admin_ops::Cluster;
+use admin_ops::judge::forecast::targets;
 use admin_ops::judge::readiness::{Effort, Report};
 use admin_ops::state::status::health::Health;
 use admin_ops::state::status::{ClusterState, Status, role};
@@ -139,7 +140,10 @@ fn collect(cluster: &mut Cluster) -> anyhow::Result<Collected> {
         anyhow::bail!("unexpected response from the daemon");
     };
     let transitions = record::transitions(record::entries(cluster, None, HISTORY_ENTRIES)?);
-    let facts = admin_ops::state::facts::state(cluster)?;
+    let mut facts = admin_ops::state::facts::state(cluster)?;
+    if targets::are_mentioned(&facts.cib) {
+        admin_ops::state::facts::add_prospects(cluster, &mut facts.facts)?;
+    }
     let failover = Report::of(&facts, Effort::QUICK);
     Ok(Collected {
         health: Status::of(&facts).health,
@@ -211,6 +215,7 @@ fn text(all: &Collected, timings: &Timings, traces: &Traces) -> Result<String, s
     operation_history(registry, view);
     readiness::register(registry, &all.failover);
     readiness::register_drill(registry, &all.facts);
+    readiness::register_targets(registry, &all.facts);
     configuration(registry, &all.facts.cib);
 
     let fencing = model.options.flag("fencing-enabled");

@@ -3,7 +3,7 @@
 use cib_xml::escaped_text;
 use common_text::format::duration;
 
-use super::report::{Report, Step, Verdict};
+use super::report::{Bar, Report, Step, Verdict};
 
 const STYLE: &str = "\
 :root { color-scheme: light dark; font: 16px/1.5 system-ui, sans-serif }
@@ -11,8 +11,8 @@ body { max-width: 60rem; margin: 2rem auto; padding: 0 1rem }
 table { border-collapse: collapse; width: 100% }
 th, td { padding: .3rem .6rem; border-bottom: 1px solid #8884; text-align: left; vertical-align: top }
 .figure { text-align: right; white-space: nowrap; width: 1% }
-.good { color: #1a7f37 } .bad { color: #d1242f; font-weight: 600 }
-.when { width: 30% } .when svg { width: 100%; height: .8rem; fill: #4a7fd0 }";
+.good { color: #1a7f37 } .bad { color: #d1242f; font-weight: 600 } .doubtful { color: #9a6700; font-weight: 600 }
+.when { width: 30% } .when svg { width: 100%; height: .8rem; fill: #4a7fd0 } .when .outage { fill: #d1242f }";
 
 impl Report {
     pub fn to_html(&self) -> String {
@@ -23,7 +23,7 @@ impl Report {
         );
         page += &format!(
             "<p class=\"{}\">{}</p>\n",
-            class_of(self.verdict),
+            class_of(self.verdict, self.is_good()),
             escaped_text(&self.summary)
         );
         for sentence in std::iter::once(self.origin()).chain(self.notes()) {
@@ -36,16 +36,27 @@ impl Report {
         }
         page += "</table>\n";
 
-        for step in self.steps.iter().filter(|step| !step.timeline.is_empty()) {
+        if !self.not_tested.is_empty() {
+            let items = self
+                .not_tested
+                .iter()
+                .map(|sentence| format!("<li>{}</li>\n", escaped_text(sentence)));
+            page += &format!("<h2>Not tested</h2>\n<ul>\n{}</ul>\n", String::from_iter(items));
+        }
+
+        for step in
+            self.steps.iter().filter(|step| !step.timeline.is_empty() || !step.clients.is_empty())
+        {
             page += &details(step);
         }
         page + "</body>\n</html>"
     }
 }
 
-fn class_of(verdict: Verdict) -> &'static str {
+fn class_of(verdict: Verdict, is_good: bool) -> &'static str {
     match verdict {
-        Verdict::Passed => "good",
+        Verdict::Passed if is_good => "good",
+        Verdict::Passed => "doubtful",
         Verdict::Failed | Verdict::NotCaused => "bad",
         Verdict::Interrupted | Verdict::NotReached => "",
     }
@@ -59,7 +70,7 @@ fn row(step: &Step) -> String {
         escaped_text(&step.title),
         step.forecast(),
         step.measured(),
-        class_of(step.verdict),
+        class_of(step.verdict, step.is_good()),
         lines.join("<br>")
     )
 }
@@ -71,12 +82,13 @@ fn details(step: &Step) -> String {
     }
 
     section += "<table>\n";
-    for (entry, (begin, width)) in step.timeline.iter().zip(step.bars()) {
+    for Bar { after_ms, text, begin, width, is_outage } in step.bars() {
+        let class = if is_outage { " class=\"outage\"" } else { "" };
         section += &format!(
             "<tr><td class=\"figure\">{}</td><td class=\"when\"><svg viewBox=\"0 0 1000 10\" preserveAspectRatio=\"none\">\
-             <rect x=\"{begin}\" width=\"{width}\" height=\"10\"/></svg></td><td>{}</td></tr>\n",
-            duration(entry.after_ms),
-            escaped_text(&entry.text)
+             <rect{class} x=\"{begin}\" width=\"{width}\" height=\"10\"/></svg></td><td>{}</td></tr>\n",
+            duration(after_ms),
+            escaped_text(&text)
         );
     }
     section + "</table>\n"

@@ -7,6 +7,7 @@ mod recovery;
 pub mod resilience;
 mod scenarios;
 pub mod survival;
+pub mod targets;
 #[cfg(test)]
 mod tests;
 

@@ -8,6 +8,8 @@ use crate::judge::readiness;
 pub use crm_health::forecast::table::{Cell, Table, Verdict};
 pub use crm_health::forecast::{Effort, Kind, Need};
 
+pub use crm_health::forecast::targets;
+
 /// The forecast with the latest results of the nodes' checks.
 ///
 /// # Errors

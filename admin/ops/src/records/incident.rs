@@ -11,6 +11,7 @@ mod outage_start;
 mod remaining;
 mod report;
 mod services;
+mod targets;
 #[cfg(test)]
 mod tests;
 mod total_outages;
@@ -32,6 +33,7 @@ use crate::shared::edit::no_such;
 use crate::state::status;
 pub(crate) use cause::of_operation as cause_of;
 pub(crate) use report::past_tense;
+pub use targets::TargetResult;
 
 /// A failure and the cluster's recovery from it. Times are milliseconds since the epoch.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -54,6 +56,8 @@ pub struct Incident {
     pub downtime_max_ms: Option<u64>,
     /// The interrupted resources.
     pub resources: Vec<Interruption>,
+    /// The present `recovery-target` of each service among those.
+    pub targets: Vec<TargetResult>,
     /// The parts of the downtime.
     pub phases: Vec<Phase>,
     /// The main events, oldest first.
@@ -302,9 +306,11 @@ pub(crate) fn of(events: &[Event], cib: &Doc) -> Vec<Incident> {
     total_outages::add_total_outages(&services, &mut cases);
     update_counts(&mut cases, view);
 
+    let targets = crm_health::forecast::targets::all(view);
     let (mut all, mut counts) = (Vec::new(), BTreeMap::new());
     for (ix, case) in cases.iter().enumerate() {
         let mut incident = report::of(case, view, remaining::of(case, &cases[ix + 1..], view));
+        incident.targets = targets::of(&incident, &targets);
         let count = counts.entry(incident.id.clone()).and_modify(|count| *count += 1).or_insert(1);
         if *count > 1 {
             incident.id += &format!("-{count}");

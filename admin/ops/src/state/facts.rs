@@ -34,7 +34,10 @@ pub fn for_forecast(cluster: &mut Cluster) -> anyhow::Result<ClusterState> {
 }
 
 /// A file and a remote node have none.
-pub(crate) fn add_prospects(cluster: &mut Cluster, facts: &mut Facts) -> anyhow::Result<()> {
+///
+/// # Errors
+/// As [`Cluster::ask`].
+pub fn add_prospects(cluster: &mut Cluster, facts: &mut Facts) -> anyhow::Result<()> {
     let response = if_available(cluster.request_if_allowed(Request::DetailedProspects))?;
     let Some(Response::DetailedProspects(voting, parts)) = response.flatten() else {
         return Ok(());

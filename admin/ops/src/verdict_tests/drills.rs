@@ -52,7 +52,7 @@ fn a_primary_that_would_not_rejoin_is_left_out_by_name() {
 
         assert!(moves(&plan, "site"), "{agent}");
         assert_eq!(moves(&plan, "db"), is_moved, "{agent}");
-        assert_eq!(plan.remarks.concat().contains("db is left out"), !is_moved, "{agent}");
+        assert_eq!(plan.untested.concat().contains("db is left out"), !is_moved, "{agent}");
         assert_eq!(
             plan.events.contains(&Step::FenceTest { node: node.clone() }),
             is_moved,
@@ -95,7 +95,7 @@ fn a_service_whose_move_would_restart_that_primary_is_left_out_too() {
     let state = with_primary("ocf:heartbeat:pgsql", "order o site then dbs");
     let plan = planned(&state, &Scope::default());
     assert_eq!(plan.events, []);
-    assert!(plan.remarks.concat().contains("site is left out: db depends on it"));
+    assert!(plan.untested.concat().contains("site is left out: db depends on it"));
 }
 
 #[test]

@@ -88,6 +88,7 @@ pub(super) const EXAMPLES: &[(&str, &str)] = &[
     ("drill", "--dry-run"),
     ("drill", "--hard --service www --probe 'curl --fail http://192.0.2.100/login'"),
     ("drill report", "--html"),
+    ("drill report", "20270108-030000"),
     ("edit", "--confirm-within 5m"),
     ("explain", "vip --node beta"),
     ("history compare", "0.12 now"),

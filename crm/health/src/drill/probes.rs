@@ -6,16 +6,19 @@ use std::net::IpAddr;
 use cib_model::container::RunOptions;
 use cib_model::known_agents::{self, AgentKind};
 use cib_model::server_check::{Check, Protocol, Request};
-use crm_api::inquiry::Listener;
+use crm_api::inquiry::{EPHEMERAL_PORTS_FROM, Listener};
 use crm_procedures::kinds::drill::Method;
 use crm_servers::Server;
-use crm_servers::ports::{self, PORTS_MAX};
+use crm_servers::ports;
 
 use super::units::Members;
 use crate::failover::Survey;
 use crate::servers::addresses::address_of;
 use crate::services::parameters;
 use crate::state::ClusterState;
+
+/// Each gets a client of its own.
+const PORTS_MAX: usize = 16;
 
 /// A request, with the address that its port is bound to if that is a particular one.
 struct Port {
@@ -24,14 +27,14 @@ struct Port {
     has_command_check: bool,
 }
 
-/// `servers` are those of the whole cluster.
+/// Also returns the numbers of the ports that get no client. `servers` are those of the whole cluster.
 pub(super) fn of(
     cluster: &ClusterState,
     survey: &Survey<'_>,
     members: &Members,
     servers: &[Server],
     listeners: &BTreeMap<String, Vec<Listener>>,
-) -> Vec<Method> {
+) -> (Vec<Method>, BTreeSet<u16>) {
     let view = &cluster.view;
     let home = view.nodes.iter().position(|node| *node.name == *members.unit.home);
     let addresses = addresses(survey, members, home);
@@ -68,37 +71,50 @@ pub(super) fn of(
                 let is_own = |one: &&Listener| {
                     one.resource.as_deref().map(cib_model::base_name) == Some(service.name)
                 };
-                found.extend(at_home.iter().filter(is_own).filter_map(port_of));
+                found.extend(at_home.iter().filter(is_own).map(port_of));
             }
         }
     }
     if !has_writer {
         let is_on_address = |listener: &&Listener| addresses.contains(&listener.address.ip());
-        found.extend(at_home.iter().filter(is_on_address).filter_map(port_of));
+        found.extend(at_home.iter().filter(is_on_address).map(port_of));
     }
 
     // A declared request comes before the plain one for its port.
     found.sort_by_key(|Port { request, .. }| {
         (request.host.is_none() && request.subject.is_none(), request.port)
     });
-    let mut numbers = BTreeSet::new();
+    let has_fixed_port = found.iter().any(|port| {
+        port.request.port < EPHEMERAL_PORTS_FROM && port.ip.is_none_or(|ip| !ip.is_loopback())
+    });
+
+    let mut asked = BTreeSet::new();
+    let mut left_out = BTreeSet::new();
     for Port { request, ip, has_command_check } in found {
         let hosts = match (ip, addresses.first()) {
             (Some(ip), _) if addresses.contains(&ip) => vec![ip],
-            // Clients cannot follow a port on a node's own address, or on the loopback interface.
-            (Some(_), _) => continue,
+            (Some(ip), _) if ip.is_loopback() => continue,
+            // Clients cannot follow a port on a node's own address.
+            (Some(_), _) => Vec::new(),
             (None, Some(address)) => vec![*address],
             (None, None) => node_addresses(cluster),
         };
-        if !hosts.is_empty() && numbers.len() < PORTS_MAX && numbers.insert(request.port) {
+        let may_change = has_fixed_port
+            && request.protocol == Protocol::Web
+            && request.port >= EPHEMERAL_PORTS_FROM;
+
+        if hosts.is_empty() || may_change || asked.len() == PORTS_MAX {
+            left_out.insert(request.port);
+        } else if asked.insert((request.port, request.protocol.is_udp())) {
             methods.push(Method::port(hosts, request, has_command_check));
         }
     }
+    left_out.retain(|port| asked.iter().all(|(own, _)| own != port));
 
     if methods.is_empty() {
         methods.extend(addresses.first().copied().map(Method::Address));
     }
-    methods
+    (methods, left_out)
 }
 
 fn addresses(survey: &Survey<'_>, members: &Members, home: Option<usize>) -> Vec<IpAddr> {
@@ -119,13 +135,15 @@ fn node_addresses(cluster: &ClusterState) -> Vec<IpAddr> {
 
 /// The ports of a server's sockets. That of a declared check gets its request.
 fn ports_of(server: &Server, own: &[&Listener]) -> Vec<Port> {
-    let mut found = Vec::from_iter(own.iter().copied().filter_map(port_of));
+    let mut found = Vec::from_iter(own.iter().copied().map(port_of));
     for port in &mut found {
         match &server.settings.check {
             Some(Check::Command(_)) => port.has_command_check = true,
             // A page for the node itself may well be closed to others.
             Some(Check::Request(request))
-                if request.port == port.request.port && !is_for_loopback(request) =>
+                if (request.port, request.protocol.is_udp())
+                    == (port.request.port, port.request.protocol.is_udp())
+                    && !is_for_loopback(request) =>
             {
                 port.request = request.clone();
             }
@@ -141,9 +159,22 @@ fn is_for_loopback(request: &Request) -> bool {
     request.host.as_deref().is_some_and(is_local)
 }
 
-fn port_of(listener: &Listener) -> Option<Port> {
+fn port_of(listener: &Listener) -> Port {
     let ip = Some(listener.address.ip()).filter(|ip| !ip.is_unspecified());
-    Some(Port { request: ports::request_for(listener)?, ip, has_command_check: false })
+    let number = listener.address.port();
+    let protocol = match listener.is_udp {
+        true => ports::request_for(listener).map_or(Protocol::Datagram, |request| request.protocol),
+        false => tcp_protocol(&listener.program, number),
+    };
+    Port { request: Request::plain(protocol, number), ip, has_command_check: false }
+}
+
+/// Unlike the check that runs all day, a drill finds out what an unknown port speaks.
+fn tcp_protocol(program: &str, port: u16) -> Protocol {
+    match Protocol::expected(program, port) {
+        Protocol::Unknown if Protocol::may_be_tried(program, port) => Protocol::Web,
+        known => known,
+    }
 }
 
 /// The TCP ports of a container, each of which is given as `[ADDRESS:]HOST:CONTAINER[/PROTOCOL]`.
@@ -160,7 +191,7 @@ fn published(parameters: &cib_model::Attrs) -> Vec<Port> {
         let number = parts.next()?.parse().ok()?;
         let ip = parts.next().and_then(|text| text.trim_matches(['[', ']']).parse::<IpAddr>().ok());
         Some(Port {
-            request: Request::plain(Protocol::expected("", inner), number),
+            request: Request::plain(tcp_protocol("", inner), number),
             ip: ip.filter(|ip| !ip.is_unspecified()),
             has_command_check: false,
         })

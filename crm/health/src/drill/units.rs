@@ -1,12 +1,16 @@
 //! Divides the running services into those that move together.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use cib_model::known_agents::{self, AgentKind};
 use cib_model::{INFINITY, ResourceKind, Role};
 use crm_procedures::kinds::drill::{Placed, Unit};
 use crm_scheduler::overview::{NodeSort, Overview};
 
 use crate::failover::Survey;
+use crate::forecast::targets;
+use crate::servers;
 use crate::services::lineage;
 use crate::state::ClusterState;
 
@@ -70,16 +74,37 @@ pub(super) fn of(cluster: &ClusterState, survey: &Survey<'_>) -> Vec<Members> {
             id: view.resources[*top].def.id.to_string(),
             is_promoted: tops[top].0.iter().any(|at| survey.promoted_on(*at).is_some()),
         };
+        let targets =
+            services.iter().filter_map(|at| targets::of(view, survey.services[*at].instances[0]));
         let unit = Unit {
             name: switches.clone().unwrap_or_else(|| name_of(cluster, survey, &services)),
             resources: together.iter().map(placed).collect(),
             services: names,
             home: view.nodes[*home].name.to_string(),
             switches,
+            warm_up_s: services
+                .iter()
+                .map(|at| warm_up(cluster, survey, *at))
+                .max()
+                .unwrap_or_default()
+                .as_secs(),
+            target_ms: targets
+                .min()
+                .map(|limit| u64::try_from(limit.as_millis()).unwrap_or(u64::MAX)),
         };
         units.push(Members { unit, services });
     }
     units
+}
+
+/// The start of a server or a container may end long before its first answer.
+fn warm_up(cluster: &ClusterState, survey: &Survey<'_>, at: usize) -> Duration {
+    let def = &cluster.view.resources[survey.services[at].placed[0]].def;
+    if !servers::is_ordinary(def) && !matches!(known_agents::of(def).kind, AgentKind::Container(_))
+    {
+        return Duration::ZERO;
+    }
+    servers::configured_timeout(def, "start").unwrap_or(crm_servers::WARM_UP)
 }
 
 /// The node of a service that clients find on exactly one. A connection to a remote node has no clients.

@@ -61,10 +61,10 @@ impl Durations {
         all
     }
 
-    /// Adds to each start the time for which clients were still not served after it in the last drill.
-    pub(super) fn with_last_drill(mut self, cluster: &ClusterState) -> Durations {
-        let subjects = Report::read(&cluster.cib).map(|report| report.subjects).unwrap_or_default();
-        for subject in subjects.iter().filter(|subject| subject.is_current(&cluster.cib)) {
+    /// Adds to each start the time for which clients were still not served after it in its last drill.
+    #[must_use]
+    pub fn with_last_drill(mut self, cluster: &ClusterState) -> Durations {
+        for subject in Report::current_subjects(&cluster.cib) {
             let Some((service, lag_ms)) = &subject.lag else { continue };
 
             // The operations of a bundle are those of its container.
@@ -79,6 +79,12 @@ impl Durations {
             }
         }
         self
+    }
+
+    /// The longest of the operations that bring a resource up.
+    pub(super) fn start_of(&self, resource: &str) -> Option<Duration> {
+        let times = self.0.get(resource)?;
+        ["start", "promote"].iter().filter_map(|name| times.get(*name).copied()).max()
     }
 
     pub fn is_empty(&self) -> bool {

@@ -17,7 +17,8 @@ use utoipa::ToSchema;
 
 pub use super::notes::Note;
 use super::notes::{Draft, Drafts};
-use super::{Delay, Event, Forecast, Kind, Loss, Need, Outcome, sites};
+pub use super::proofs::Proof;
+use super::{Delay, Event, Forecast, Kind, Loss, Need, Outcome, proofs, sites};
 use crate::failover::Evidence;
 use crate::names::joined;
 use crate::services::{Service, is_up, outermost};
@@ -49,6 +50,8 @@ pub struct Table {
     /// What the last failover drill has shown, and whether that still holds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub drill: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub proofs: Vec<Proof>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -256,7 +259,8 @@ impl Table {
         let caveat = caveat(forecast).or_else(|| sites::caveat(forecast, &sites));
         let columns = groups.iter().map(|group| names.column(group)).collect();
         let drill = last_drill(forecast.cluster);
-        let mut table = Table { caveat, drill, columns, ..Table::default() };
+        let proofs = if drill.is_some() { proofs::all(forecast) } else { Vec::new() };
+        let mut table = Table { caveat, drill, proofs, columns, ..Table::default() };
 
         let mut drafts = Drafts::default();
         for line in &lines {
@@ -321,6 +325,7 @@ impl Table {
             + 2 * usize::from(self.caveat.is_some())
             + 2
             + usize::from(self.drill.is_some())
+            + proofs::sentences(&self.proofs).len()
             + self.columns.iter().take(COLUMNS_MAX).filter_map(Column::legend).count();
         let tables = (LINES_MAX.saturating_sub(other_lines) / table_lines).clamp(1, TABLES_MAX);
         0..self.columns.len().min(COLUMNS_MAX * tables)
@@ -333,6 +338,7 @@ impl Table {
             remarks.push(UNPROVEN.to_owned());
         }
         remarks.extend(self.drill.clone());
+        remarks.extend(proofs::sentences(&self.proofs));
         remarks.extend(self.columns[self.shown_columns()].iter().filter_map(Column::legend));
 
         let omitted = self.columns[self.shown_columns().end..].iter();
@@ -471,6 +477,12 @@ impl fmt::Display for Table {
     }
 }
 
+/// The failures in the table: see [`single_failures`].
+pub(super) fn failures(forecast: &Forecast<'_>) -> Vec<(Loss, Option<String>)> {
+    let nodes = failing_nodes(forecast);
+    single_failures(forecast, &nodes, &sites::running(forecast, &nodes))
+}
+
 /// Each failure with the name of its site, if it is that of a site.
 fn single_failures(
     forecast: &Forecast<'_>,
@@ -580,14 +592,15 @@ fn caveat(forecast: &Forecast<'_>) -> Option<String> {
 
 fn last_drill(cluster: &ClusterState) -> Option<String> {
     let report = report::Report::read(&cluster.cib)?;
-    let when = match cluster.now.seconds.saturating_sub(report.ended_s()) / 86_400 {
-        ..1 => "within the last day".to_owned(),
-        1 => "1 day ago".to_owned(),
-        days => format!("{days} days ago"),
-    };
+    let when =
+        proofs::ago(cluster.now.seconds.saturating_sub(report.ended_s()).max(0).unsigned_abs());
 
     let changes = report.changes_since(&cluster.cib);
     Some(match report.verdict {
+        report::Verdict::Passed if changes.is_empty() && !report.unproven.is_empty() => {
+            let names = abridged(&Vec::from_iter(report.unproven.into_keys()), "and");
+            format!("The last drill passed its steps {when}, but has not proven {names}.")
+        }
         report::Verdict::Passed if changes.is_empty() => {
             format!("The last drill passed {when}.")
         }

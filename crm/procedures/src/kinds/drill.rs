@@ -14,6 +14,7 @@
 //! Invariants:
 //! - no event is caused for which the forecast says that a service stays down or loses data, or does not know;
 //! - a node fails only after a fence has really restarted it, and each of its services has run on its successor;
+//! - a node that a step has left off is switched on again on every way to the end: see `power`;
 //! - every way to the end removes the constraints and the standby, and clears the failures that the drill has caused. The
 //!   exception is a service that no longer works on its own node: see `refuge`;
 //! - the ending never fails or exceeds a time limit, because the engine would then drop the record with work left to do.
@@ -24,18 +25,21 @@ mod evidence;
 pub mod foresight;
 mod pins;
 mod plan;
+mod power;
 mod refuge;
 pub mod report;
 mod steps;
+mod verdicts;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cib_model::drill_client::LASTING;
 use cib_store::{Operation, Target};
 use cib_xml::Doc;
 use crm_api::Request;
 use serde::{Deserialize, Serialize};
 
-use self::clients::Round;
+use self::clients::{Baselines, Round};
 pub use self::plan::{
     Event, Method, Obstacle, PROBES_MAX, Placed, Plan, Probe, STEPS_MAX, Unit, Writer,
 };
@@ -75,6 +79,13 @@ pub struct Drill<S> {
     round: Option<Round>,
     /// The positions of the probes whose clients were served before the first step.
     usable: BTreeSet<usize>,
+    #[serde(default)]
+    baselines: Baselines,
+    #[serde(default)]
+    left_off: Option<power::LeftOff>,
+    /// For each unit that has clients: their error in the last round, or `None` if they were served.
+    #[serde(default)]
+    last_errors: BTreeMap<String, Option<String>>,
     report: Report,
     before: Before,
     /// The names of the units that a step has interrupted.
@@ -99,6 +110,9 @@ struct Before {
     redundancy: Redundancy,
     failures: BTreeSet<String>,
     fail_counts: Vec<FailCount>,
+    /// The ids of the constraints of `resource move` and `resource ban`.
+    #[serde(default)]
+    moves: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -155,6 +169,9 @@ impl<S: Switch> Drill<S> {
             part: None,
             round: None,
             usable: BTreeSet::new(),
+            baselines: Baselines::default(),
+            left_off: None,
+            last_errors: BTreeMap::new(),
             report: Report::default(),
             before: Before::default(),
             touched: BTreeSet::new(),
@@ -194,6 +211,16 @@ impl<S: Switch> Drill<S> {
     /// The result of the step in progress.
     fn result(&mut self) -> Option<&mut StepResult> {
         self.course.as_ref().and(self.report.steps.last_mut())
+    }
+
+    /// How long clients may stay unserved after these units have started.
+    fn grace_s<'a>(&self, units: impl IntoIterator<Item = &'a Unit>) -> u64 {
+        let slowest = units.into_iter().map(|unit| unit.warm_up_s).max().unwrap_or(0);
+        slowest.min(self.plan.timeout_s).max(LASTING.as_secs())
+    }
+
+    fn touched_units(&self) -> impl Iterator<Item = &Unit> {
+        self.plan.units.iter().filter(|unit| self.touched.contains(&unit.name))
     }
 
     /// The id for the next round of clients. Each has an action of its own, and so another time.
@@ -390,6 +417,6 @@ impl<S: Switch> Kind for Drill<S> {
     }
 
     fn tasks(&self) -> Vec<Task> {
-        self.round.iter().flat_map(|round| round.tasks(&self.plan)).collect()
+        self.round.iter().flat_map(|round| round.tasks(&self.plan, &self.baselines)).collect()
     }
 }

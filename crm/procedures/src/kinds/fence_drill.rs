@@ -37,11 +37,11 @@ pub fn client() -> String {
     format!("systole.{DRILL_TAG}")
 }
 
-/// Restarts a node in the name of a drill.
-pub(super) fn fence_request(node: &str) -> Request {
+/// Fences a node in the name of a drill.
+pub(super) fn fence_request(node: &str, action: &str) -> Request {
     Request::Fence {
         target: node.to_owned(),
-        action: "reboot".to_owned(),
+        action: action.to_owned(),
         timeout_ms: 60_000,
         delay_ms: Some(0),
         tag: Some(DRILL_TAG.to_owned()),
@@ -115,7 +115,7 @@ impl FenceDrill {
         if self.watchdog.is_some() {
             return Request::ExpireWatchdog { target: self.node.clone() };
         }
-        fence_request(&self.node)
+        fence_request(&self.node, "reboot")
     }
 
     /// The fences of this node that belong to no earlier drill.

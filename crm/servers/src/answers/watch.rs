@@ -32,7 +32,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a declared check may fail, unless the monitor has a timeout. It is the default timeout of an operation.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// systemd's default for a start. An agent's advice is for its own start, which may end long before the first answer.
-const WARM_UP: Duration = Duration::from_secs(90);
+pub const WARM_UP: Duration = Duration::from_secs(90);
 /// The most that an overloaded host excuses, as for the built-in agents. A server that spins also looks held up.
 const EXCUSE_MAX: Duration = Duration::from_secs(120);
 

@@ -30,15 +30,7 @@ pub(super) fn ask(request: &Request, address: SocketAddr, timeout: Duration) -> 
     query.push(0);
     query.extend(kind);
 
-    let any: IpAddr =
-        if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0))?;
-    socket.connect(address)?;
-    socket.set_read_timeout(Some(timeout))?;
-    socket.send(&query)?;
-
-    let mut header = [0; 12];
-    socket.recv(&mut header)?;
+    let header = exchange(address, &query, timeout)?;
     if header[..2] != ID || header[2] & IS_RESPONSE == 0 {
         return Err(foreign("DNS"));
     }
@@ -52,4 +44,22 @@ pub(super) fn ask(request: &Request, address: SocketAddr, timeout: Duration) -> 
         code => format!("the code {code}"),
     };
     Ok(Reply::bad(Protocol::Dns, format!("{error} for {name}")))
+}
+
+/// Sends one datagram, and returns the beginning of the reply.
+pub(super) fn exchange(
+    address: SocketAddr,
+    datagram: &[u8],
+    timeout: Duration,
+) -> io::Result<[u8; 12]> {
+    let any: IpAddr =
+        if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((any, 0))?;
+    socket.connect(address)?;
+    socket.set_read_timeout(Some(timeout))?;
+    socket.send(datagram)?;
+
+    let mut beginning = [0; 12];
+    socket.recv(&mut beginning)?;
+    Ok(beginning)
 }

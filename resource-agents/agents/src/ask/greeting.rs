@@ -18,7 +18,14 @@ const MYSQL_ERROR: u8 = 0xff;
 pub(super) fn read(connection: &mut Connection, protocol: Protocol) -> io::Result<Reply> {
     let greeting = connection.receive()?;
     connection.end_within(GOODBYE_TIME);
+    Ok(Reply { content: greeting.clone(), ..take_leave(connection, protocol, &greeting)? })
+}
 
+fn take_leave(
+    connection: &mut Connection,
+    protocol: Protocol,
+    greeting: &[u8],
+) -> io::Result<Reply> {
     // A packet has a length of three bytes, and a sequence number.
     let goodbye: &[u8] = match greeting[..] {
         [_, _, 0, 0, MYSQL_ERROR, low, high, ..] => {

@@ -14,15 +14,24 @@ use crate::http;
 
 /// A server logs an error if its client leaves early, so this much of a page is read, for at most this long.
 const PAGE_BYTES_MAX: u64 = 64 << 10;
-const PAGE_TIME: Duration = Duration::from_millis(50);
+const PAGE_TIME: Duration = Duration::from_millis(250);
 
 pub(super) fn get(connection: &mut Connection, request: &Request) -> io::Result<Reply> {
     let peer = connection.stream().peer_addr()?;
     let reply = send_get(connection, request, peer)?;
 
     connection.end_within(PAGE_TIME);
-    let _ = io::copy(&mut connection.take(PAGE_BYTES_MAX), &mut io::sink());
-    Ok(reply)
+    Ok(Reply { content: rest_of_page(connection), ..reply })
+}
+
+fn rest_of_page(stream: impl Read) -> Vec<u8> {
+    let mut page = Vec::new();
+    match stream.take(PAGE_BYTES_MAX).read_to_end(&mut page) {
+        Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
+            Vec::new()
+        }
+        _ => page,
+    }
 }
 
 /// A page that the user has not chosen may well need a name or a login, so only a server's error counts there.
@@ -73,7 +82,9 @@ pub(super) fn over_tls(mut connection: Connection, request: &Request) -> io::Res
     while session.is_handshaking() {
         session.complete_io(&mut connection)?;
     }
-    let certificate = certificate_of(&session);
+    // Servers also send roots and cross-signed certificates that no client needs, so only the server's own counts.
+    let own = session.peer_certificates().and_then(|chain| chain.first());
+    let certificate_der = own.map(|own| own.to_vec()).unwrap_or_default();
 
     let mut stream = StreamOwned::new(session, connection);
     let reply = match request.protocol {
@@ -82,9 +93,8 @@ pub(super) fn over_tls(mut connection: Connection, request: &Request) -> io::Res
     };
 
     stream.sock.end_within(PAGE_TIME);
-    if request.protocol == Protocol::Https {
-        let _ = io::copy(&mut (&mut stream).take(PAGE_BYTES_MAX), &mut io::sink());
-    }
+    let content =
+        if request.protocol == Protocol::Https { rest_of_page(&mut stream) } else { Vec::new() };
     stream.conn.send_close_notify();
     let _ = stream.conn.write_tls(&mut stream.sock.stream());
 
@@ -96,12 +106,10 @@ pub(super) fn over_tls(mut connection: Connection, request: &Request) -> io::Res
         Err(error) => Reply::bad(request.protocol, error.to_string()),
         Ok(reply) => reply,
     };
-    Ok(Reply { certificate, ..reply })
+    Ok(Reply { certificate: certificate_of(&certificate_der), certificate_der, content, ..reply })
 }
 
-/// Servers also send roots and cross-signed certificates that no client needs, so only the server's own counts.
-fn certificate_of(session: &ClientConnection) -> Option<Certificate> {
-    let own = session.peer_certificates()?.first()?;
+fn certificate_of(own: &[u8]) -> Option<Certificate> {
     let (begins_s, ends_s) = common_tls::validity::of(own)?;
     Some(Certificate { name: common_tls::certificate::common_name(own), begins_s, ends_s })
 }

@@ -8,14 +8,16 @@ use std::io::{self, ErrorKind, Read};
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-use cib_model::drill_client::parameter;
+use cib_model::drill_client::{Baseline, Trouble, parameter};
 use cib_model::server_check::{Protocol, Reaction, Reply, Request};
 use socket2::{Domain, Socket, Type};
 
-use super::value;
-use crate::ask::{Limits, ask};
+use super::impression::{self, Impression};
+use super::{Pace, value};
+use crate::ask::{Limits, ask, identity};
 use crate::ocf::{Context, ExitCode, Failure};
 
 const LIMITS: Limits = Limits {
@@ -25,6 +27,13 @@ const LIMITS: Limits = Limits {
 };
 /// A proxy without its server accepts a connection, and closes it within this time.
 const HANG_UP_TIME: Duration = Duration::from_millis(50);
+/// For each protocol that is tried on an unknown port. All of them fit into the time for a first success.
+const TRY_TIME: Duration = Duration::from_millis(1500);
+/// The kernel rejects only one datagram a second with a message, so a faster client would miss a closed port.
+const DATAGRAM_TIME: Duration = Duration::from_millis(1100);
+/// The further visits before a drill, which show what changes by itself, and the pause before each.
+const SAMPLES: usize = 3;
+const SAMPLE_PAUSE: Duration = Duration::from_millis(100);
 /// The pause after a visit that the server has turned down.
 const REVISIT_TIME: Duration = Duration::from_secs(1);
 /// The service `discard`, which no host offers. A refusal shows that the host has the address.
@@ -37,9 +46,15 @@ pub(super) struct PortClient {
     request: Option<Request>,
     /// The host that has answered last is tried first, and the others in turn if it fails.
     next_host: AtomicUsize,
-    /// The reply from before the drill has changed anything. Later ones must not be worse.
-    first_reply: OnceLock<Reply>,
+    nodes: Vec<String>,
+    /// The active node's answer before the drill, and this client's first one. A server may treat clients differently, so
+    /// an answer fails only if it is worse than both.
+    baseline: Option<Impression>,
+    first: OnceLock<Impression>,
+    /// Whether the first answer is from before a step.
+    is_first_usual: bool,
     is_answered: AtomicBool,
+    trouble: Mutex<Option<Trouble>>,
     visits: Mutex<Visits>,
 }
 
@@ -71,7 +86,17 @@ impl PortClient {
                 (_, "http") => Some(Request::plain(Protocol::Http, port()?)),
                 _ => Some(Request::plain(Protocol::Unknown, port()?)),
             };
-        Ok(PortClient::new(hosts, request))
+
+        let baseline = value(context, parameter::BASELINE).ok().map(serde_json::from_str);
+        let nodes = value(context, parameter::NODES).unwrap_or_default();
+        let mut client = PortClient {
+            nodes: nodes.split_whitespace().map(str::to_owned).collect(),
+            baseline: baseline.transpose().map_err(|_| invalid(parameter::BASELINE))?,
+            is_first_usual: value(context, parameter::LIMIT)? != "0",
+            ..PortClient::new(hosts, request)
+        };
+        client.find_protocol();
+        Ok(client)
     }
 
     fn new(hosts: Vec<IpAddr>, request: Option<Request>) -> PortClient {
@@ -79,10 +104,69 @@ impl PortClient {
             hosts,
             request,
             next_host: AtomicUsize::new(0),
-            first_reply: OnceLock::new(),
+            nodes: Vec::new(),
+            baseline: None,
+            first: OnceLock::new(),
+            is_first_usual: true,
+            trouble: Mutex::default(),
             is_answered: AtomicBool::new(false),
             visits: Mutex::default(),
         }
+    }
+
+    fn find_protocol(&mut self) {
+        let Some(request) =
+            self.request.as_mut().filter(|request| request.protocol == Protocol::Web)
+        else {
+            return;
+        };
+        let limits = Limits { answer: TRY_TIME, ..LIMITS };
+        request.protocol = match ask(request, self.hosts[0], limits) {
+            Reaction::Answer(reply) => reply.protocol,
+            _ => Protocol::Unknown,
+        };
+    }
+
+    pub(super) fn pace(&self) -> Pace {
+        match self.request.as_ref().map(|request| request.protocol) {
+            Some(Protocol::Datagram) => Pace { in_flight_max: 1, counts_stalls: false },
+            _ => Pace { in_flight_max: 40, counts_stalls: true },
+        }
+    }
+
+    /// The kind of its latest error.
+    pub(super) fn trouble(&self) -> Option<Trouble> {
+        *self.trouble.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn fail(&self, trouble: Trouble, reason: String) -> String {
+        *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = Some(trouble);
+        reason
+    }
+
+    /// Call after its first success. `None` if the drill has one already.
+    pub(super) fn take_baseline(&self) -> Option<Baseline> {
+        let request =
+            self.request.as_ref().filter(|_| self.baseline.is_none() && !self.is_first_usual)?;
+        let mut usual = self.first.get()?.clone();
+
+        if request.protocol.is_stateless() || request.protocol == Protocol::Redis {
+            let host = self.hosts[self.next_host.load(Ordering::Relaxed) % self.hosts.len()];
+            for _ in 0..SAMPLES {
+                thread::sleep(SAMPLE_PAUSE);
+                if let Ok(another) = self.look_at(request, host) {
+                    usual.keep_common(another, &self.nodes);
+                }
+            }
+        }
+        usual.shorten();
+        Some(Baseline {
+            protocol: request.protocol,
+            error: usual.error.clone(),
+            lacks_backend: usual.lacks_backend(),
+            unseen: usual.unseen(request.protocol).map(str::to_owned),
+            impression: serde_json::to_string(&usual).ok()?,
+        })
     }
 
     /// See [`Measurement::is_answered`](cib_model::drill_client::Measurement::is_answered).
@@ -106,22 +190,26 @@ impl PortClient {
     }
 
     fn request_of(&self, host: IpAddr) -> Result<(), String> {
-        let Some(mut request) = self.request.clone() else {
+        let Some(request) = &self.request else {
             return match knock(SocketAddr::new(host, UNUSED_PORT)) {
                 Err(error) if error.kind() != ErrorKind::ConnectionRefused => {
-                    Err(error.to_string())
+                    Err(self.fail(Trouble::Blocked, error.to_string()))
                 }
                 _ => Ok(()),
             };
         };
 
-        if let Some(first) = self.first_reply.get() {
-            request.protocol = first.protocol;
-        }
-        if request.protocol.is_stateless() {
-            self.visit(&request, host)
-        } else {
-            self.knock_or_visit(&request, host)
+        match request.protocol {
+            Protocol::Datagram => {
+                let began = Instant::now();
+                let result = self.visit(request, host);
+                if self.is_first_usual || result.is_err() {
+                    thread::sleep(DATAGRAM_TIME.saturating_sub(began.elapsed()));
+                }
+                result
+            }
+            protocol if protocol.is_stateless() => self.visit(request, host),
+            _ => self.knock_or_visit(request, host),
         }
     }
 
@@ -140,7 +228,7 @@ impl PortClient {
                 visits.passed_at = None;
                 visits.error = Some(error.to_string());
             }
-            return Err(error.to_string());
+            return Err(self.fail(trouble_of(&error), error.to_string()));
         }
 
         let is_resting = visits.failed_at.is_some_and(|at| at.elapsed() < REVISIT_TIME);
@@ -162,28 +250,70 @@ impl PortClient {
     }
 
     fn visit(&self, request: &Request, host: IpAddr) -> Result<(), String> {
-        if request.protocol == Protocol::Unknown {
-            let has_greeted = stays_open(SocketAddr::new(host, request.port));
-            self.is_answered.store(matches!(has_greeted, Ok(true)), Ordering::Relaxed);
-            return has_greeted.map(drop).map_err(|error| error.to_string());
+        let seen = self.look_at(request, host)?;
+        self.is_answered.store(seen.has_replied && seen.error.is_none(), Ordering::Relaxed);
+
+        let is_first =
+            self.first.get().is_none() && (self.is_first_usual || self.baseline.is_none());
+        if is_first {
+            let _ = self.first.set(seen);
+            return Ok(());
         }
 
-        let reply = match ask(request, host, LIMITS) {
-            Reaction::Answer(reply) => reply,
-            Reaction::Silence(reason) | Reaction::HeldUp(reason) => return Err(reason),
-            Reaction::Accepted | Reaction::Unasked => return Ok(()),
-        };
-        self.is_answered.store(reply.error.is_none(), Ordering::Relaxed);
-
-        // A gateway without its server, and an error for the user's own request, are no basis for a comparison.
-        if let Some(error) = &reply.error
-            && (request.subject.is_some() || matches!(reply.http_status, Some(502..=504)))
-        {
-            return Err(error.clone());
+        let usual = self.baseline.iter().chain(self.first.get());
+        let flaws: Option<Vec<_>> = usual.map(|usual| seen.flaw(usual, &self.nodes)).collect();
+        match flaws.and_then(|flaws| flaws.into_iter().next()) {
+            Some((trouble, reason)) => Err(self.fail(trouble, reason)),
+            None => Ok(()),
         }
-        let now_s = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().cast_signed();
-        compare(&reply, self.first_reply.get_or_init(|| reply.clone()), now_s)
     }
+
+    fn look_at(&self, request: &Request, host: IpAddr) -> Result<Impression, String> {
+        let address = SocketAddr::new(host, request.port);
+        let limits = match request.protocol {
+            Protocol::Datagram => Limits { answer: DATAGRAM_TIME, ..LIMITS },
+            _ => LIMITS,
+        };
+
+        let reply = match request.protocol {
+            Protocol::Unknown => match stays_open(address) {
+                Ok(false) => return Ok(Impression::default()),
+                Ok(true) => Reply::good(Protocol::Unknown),
+                Err(error) => return Err(self.fail(Trouble::Failing, error.to_string())),
+            },
+            _ => match ask(request, host, limits) {
+                Reaction::Answer(reply) => reply,
+                Reaction::Accepted | Reaction::Unasked => return Ok(Impression::default()),
+                Reaction::Silence(reason) | Reaction::HeldUp(reason) => {
+                    return Err(self.fail(cause_of_silence(request, address), reason));
+                }
+            },
+        };
+
+        let now_s = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().cast_signed();
+        let mut seen = Impression::of(&reply, &self.nodes, now_s);
+        if seen.is_of_ssh() {
+            seen.host_key =
+                identity::ssh_host_key(address, limits).ok().map(|key| impression::digest(&key));
+        }
+        if reply.protocol == Protocol::Redis {
+            seen.stored_keys = identity::redis_keys(address, limits).ok().flatten();
+        }
+        Ok(seen)
+    }
+}
+
+fn trouble_of(error: &io::Error) -> Trouble {
+    if error.kind() == ErrorKind::ConnectionRefused { Trouble::Refused } else { Trouble::Blocked }
+}
+
+/// Whether it is the network or the server. A name server that takes connections but no datagram is behind a firewall.
+fn cause_of_silence(request: &Request, address: SocketAddr) -> Trouble {
+    if request.protocol.is_udp() {
+        let is_up = request.protocol == Protocol::Dns && knock(address).is_ok();
+        return if is_up { Trouble::Blocked } else { Trouble::Refused };
+    }
+    knock(address).map_or_else(|error| trouble_of(&error), |()| Trouble::Failing)
 }
 
 /// Connects with the time limit of a drill's clients.
@@ -216,36 +346,10 @@ fn stays_open(address: SocketAddr) -> io::Result<bool> {
     }
 }
 
-/// The request may well need a name or a login, so a reply fails only if it is worse than the first one. A rate limit
-/// is not.
-fn compare(reply: &Reply, first: &Reply, now_s: i64) -> Result<(), String> {
-    const TOO_MANY_REQUESTS: u16 = 429;
-
-    let is_valid = |reply: &Reply| {
-        reply.certificate.as_ref().map(|own| (own.begins_s..=own.ends_s).contains(&now_s))
-    };
-    if (is_valid(first), is_valid(reply)) == (Some(true), Some(false)) {
-        return Err("its certificate has expired or is not yet valid, unlike before".to_owned());
-    }
-
-    match (reply.http_status, first.http_status, &reply.error) {
-        (Some(TOO_MANY_REQUESTS), ..) => Ok(()),
-        (Some(status @ 400..), Some(usual), _) if status / 100 > usual / 100 => {
-            Err(format!("the status is {status}, and was {usual} before"))
-        }
-        (None, Some(_), Some(error)) => Err(error.clone()),
-        (.., Some(error)) if first.error.is_none() => Err(error.clone()),
-        _ => Ok(()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::io::Write;
     use std::net::TcpListener;
-    use std::thread;
-
-    use cib_model::server_check::Certificate;
 
     use super::*;
 
@@ -274,35 +378,24 @@ mod tests {
     fn an_error_is_no_answer() {
         assert_eq!(asked(Protocol::Http, "HTTP/1.1 403 Forbidden\r\n\r\n"), Ok(true));
         assert_eq!(asked(Protocol::Http, "HTTP/1.1 500 Error\r\n\r\n"), Ok(false));
-        assert_eq!(
-            asked(Protocol::Http, "HTTP/1.1 502 Bad Gateway\r\n\r\n").unwrap_err(),
-            "HTTP status 502"
-        );
         assert_eq!(asked(Protocol::Greeting, "220 mail ready\r\n"), Ok(true));
         assert_eq!(asked(Protocol::Greeting, "421 go away\r\n"), Ok(false));
     }
 
     #[test]
-    fn a_reply_fails_if_the_first_one_was_better() {
-        let page = |status: u16| Reply {
-            http_status: Some(status),
-            error: (status >= 500).then(String::new),
-            ..Reply::good(Protocol::Http)
-        };
-        let is_served = |first, later| compare(&page(later), &page(first), 0).is_ok();
-        assert!(!is_served(200, 403) && !is_served(302, 500) && !is_served(401, 500));
-        assert!(is_served(200, 302) && is_served(403, 404) && is_served(500, 500));
-        assert!(is_served(200, 429));
+    fn a_closed_port_and_a_lost_reply_of_a_udp_server_are_noticed() {
+        let server = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        let client = client_of(Protocol::Datagram, server.local_addr().unwrap());
+        thread::scope(|scope| {
+            scope.spawn(|| server.send_to(b"", server.recv_from(&mut [0]).unwrap().1));
+            client.request().unwrap();
+        });
+        assert!(client.is_answered());
 
-        let hangup = Reply::bad(Protocol::Http, "closed");
-        assert_eq!(compare(&hangup, &page(500), 0).unwrap_err(), "closed");
-
-        let until = |ends_s| Reply {
-            certificate: Some(Certificate { name: None, begins_s: 0, ends_s }),
-            ..Reply::good(Protocol::Tls)
-        };
-        assert!(compare(&until(5), &until(20), 10).unwrap_err().contains("has expired"));
-        assert_eq!(compare(&until(5), &until(5), 10), Ok(()));
+        assert!(client.request().unwrap_err().contains("no reply"));
+        drop(server);
+        client.request().unwrap_err();
+        assert_eq!(client.trouble(), Some(Trouble::Refused));
     }
 
     #[test]

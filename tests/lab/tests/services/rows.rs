@@ -22,6 +22,8 @@ pub(super) struct Service {
     pub(super) edit: (&'static str, &'static str),
     /// Succeeds only if the service has those lines.
     pub(super) edited_request: &'static str,
+    /// Makes a standby useless to clients, although the service still starts there.
+    pub(super) defect: &'static str,
 }
 
 const DEFAULTS: Service = Service {
@@ -35,6 +37,7 @@ const DEFAULTS: Service = Service {
     settings: "",
     edit: ("", ""),
     edited_request: "",
+    defect: "",
 };
 
 // The proxies forward to a web server on the host `client`, which is 10.77.0.4. The clients' own host is 10.77.0.3.
@@ -47,6 +50,7 @@ pub(super) const NGINX: Service = Service {
     settings: "check=http://localhost/ files=/etc/nginx",
     edit: ("/etc/nginx/conf.d/edit.conf", "server { listen 81; return 200; }"),
     edited_request: "curl -f http://$ADDRESS:81/",
+    defect: "echo '<title>Under construction</title>' >/var/www/html/index.html",
     ..DEFAULTS
 };
 
@@ -58,6 +62,7 @@ pub(super) const APACHE: Service = Service {
     settings: "check=http://localhost/ files=/etc/apache2",
     edit: ("/etc/apache2/conf-enabled/edit.conf", "Redirect /edited /"),
     edited_request: "curl -f http://$ADDRESS/edited",
+    defect: "echo '<title>Under construction</title>' >/var/www/html/index.html",
     ..DEFAULTS
 };
 
@@ -70,6 +75,7 @@ pub(super) const HAPROXY: Service = Service {
     settings: "check=http://localhost/ files=/etc/haproxy",
     edit: ("/etc/haproxy/haproxy.cfg", "listen edited\n bind :81\n server web 10.77.0.4:80"),
     edited_request: "curl -f http://$ADDRESS:81/",
+    defect: "ip route add prohibit 10.77.0.4",
     ..DEFAULTS
 };
 
@@ -82,6 +88,7 @@ pub(super) const SQUID: Service = Service {
     settings: "check=tcp://localhost:3128 files=/etc/squid",
     edit: ("/etc/squid/conf.d/edit.conf", "http_port 3129"),
     edited_request: "curl -f --noproxy '' --proxy $ADDRESS:3129 http://10.77.0.4/",
+    defect: "sed -i 's/^http_port 3128/http_port 127.0.0.1:3128/' /etc/squid/squid.conf",
     ..DEFAULTS
 };
 
@@ -94,6 +101,7 @@ pub(super) const POSTFIX: Service = Service {
     settings: "check=tcp://localhost:25 files=/etc/postfix",
     edit: ("/etc/postfix/master.cf", "2525 inet n - y - - smtpd"),
     edited_request: "swaks --server $ADDRESS:2525 --quit-after banner",
+    defect: "postconf inet_interfaces=loopback-only",
     ..DEFAULTS
 };
 
@@ -108,6 +116,7 @@ pub(super) const BIND: Service = Service {
         "zone \"edited\" { type master; file \"/etc/bind/db.local\"; };",
     ),
     edited_request: "dig +short +tries=1 @$ADDRESS edited | grep 127.0.0.1",
+    defect: "sed -i 's/listen-on-v6.*/listen-on { 127.0.0.1; };/' /etc/bind/named.conf.options",
     ..DEFAULTS
 };
 
@@ -119,6 +128,7 @@ pub(super) const DNSMASQ: Service = Service {
     settings: "check=dns://localhost/node1 files=/etc/dnsmasq.conf,/etc/dnsmasq.d",
     edit: ("/etc/dnsmasq.d/edit", "address=/edited/192.0.2.7"),
     edited_request: "dig +short +tries=1 @$ADDRESS edited | grep 192.0.2.7",
+    defect: "echo port=5300 >/etc/dnsmasq.d/port",
     ..DEFAULTS
 };
 
@@ -132,6 +142,7 @@ pub(super) const REDIS: Service = Service {
     settings: "check=tcp://localhost:6379 files=/etc/redis",
     edit: ("/etc/redis/redis.conf", "maxclients 777"),
     edited_request: "redis-cli -h $ADDRESS -a secret config get maxclients | grep 777",
+    defect: "echo 'bind 127.0.0.1' >>/etc/redis/redis.conf",
     ..DEFAULTS
 };
 
@@ -147,6 +158,7 @@ pub(super) const MARIADB: Service = Service {
     settings: "check=tcp://localhost:3306 files=/etc/mysql",
     edit: ("/etc/mysql/mariadb.conf.d/91-edit.cnf", "[mysqld]\nmax_connections=77"),
     edited_request: "mariadb -h $ADDRESS -u shop -psecret -e 'select @@max_connections' | grep 77",
+    defect: "echo skip-networking >>/etc/mysql/mariadb.conf.d/90-clients.cnf",
     ..DEFAULTS
 };
 
@@ -160,6 +172,7 @@ pub(super) const SAMBA: Service = Service {
     settings: "check=tcp://localhost:445 files=/etc/samba",
     edit: ("/etc/samba/smb.conf", "[edited]\npath = /usr/share/samba\nguest ok = yes"),
     edited_request: "smbclient -N //$ADDRESS/edited -c ls",
+    defect: "printf '[global]\\nsmb ports = 139\\n' >>/etc/samba/smb.conf",
     ..DEFAULTS
 };
 
@@ -173,6 +186,7 @@ pub(super) const MOSQUITTO: Service = Service {
     settings: "check=tcp://localhost:1883 files=/etc/mosquitto",
     edit: ("/etc/mosquitto/conf.d/edit.conf", "listener 1884"),
     edited_request: "mosquitto_pub -h $ADDRESS -p 1884 -q 1 -t news -m hello",
+    defect: "rm /etc/mosquitto/conf.d/clients.conf",
     ..DEFAULTS
 };
 
@@ -193,5 +207,6 @@ pub(super) const ZABBIX: Service = Service {
     edit: ("/etc/zabbix/zabbix_server.conf", "StatsAllowedIP=10.77.0.3"),
     edited_request: r#"bash -c 'exec 3<>/dev/tcp/$ADDRESS/10051
             printf "ZBXD\1\32\0\0\0\0\0\0\0{\"request\":\"zabbix.stats\"}" >&3; grep -a boottime <&3'"#,
+    defect: "ip route add prohibit 10.77.0.3",
     ..DEFAULTS
 };

@@ -90,7 +90,10 @@ impl World {
             return self.fence_far((id, incarnation), run, action);
         }
         let target = self.names.iter().find(|(_, n)| **n == name).map(|(id, _)| *id);
-        let target = target.unwrap_or_default();
+        let target = match (target.unwrap_or_default(), self.faults.swapped_bmcs) {
+            (named, Some([one, other] | [other, one])) if named == one => other,
+            (named, _) => named,
+        };
         self.trace(|| format!("{id} runs the fence agent: {action} {name}"));
         if action != "status" {
             self.tell_fence(id, target, &action);
@@ -161,8 +164,8 @@ impl World {
     /// Checks a fence-readiness report: a device that has always worked must have no problems.
     pub(super) fn check_readiness(&mut self, by: NodeId, event: &EventKind) {
         let EventKind::Readiness(readiness) = event else { return };
-        // Their script compares readiness with the disk.
-        if self.workload.reservations {
+        // The script for reservations compares readiness with the disk, and a swapped device does not work.
+        if self.workload.reservations || self.faults.swapped_bmcs.is_some() {
             return;
         }
         // Without a monitor, as in maintenance, the device's reading is the first sign that the host is off.
@@ -301,9 +304,9 @@ impl World {
         if matches!(action, "off" | "reboot") {
             self.check_message(target);
             self.checker.fenced(target);
-            if action == "reboot" {
-                self.boot_soon(target);
-            }
+        }
+        if matches!(action, "on" | "reboot") && self.hosts.contains_key(&target) {
+            self.boot_soon(target);
         }
         self.input(id, Input::FenceAgentFinished { run, result: Ok(String::new()) });
     }

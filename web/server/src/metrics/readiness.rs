@@ -1,6 +1,7 @@
 //! Failover readiness metrics.
 
 use admin_ops::drill::{self, Verdict};
+use admin_ops::judge::forecast::targets;
 use admin_ops::judge::readiness::{NodeState, Report, State, Survey};
 use admin_ops::state::status::ClusterState;
 use prometheus_client::registry::Registry;
@@ -50,4 +51,19 @@ pub(super) fn register_drill(to: &mut Registry, cluster: &ClusterState) {
 
     let help = "Whether a service, the fencing or the set of nodes has changed since the last failover drill";
     one(to, "systole_drill_outdated", help, flag(!report.outdated_by.is_empty()));
+}
+
+/// This metric is absent unless a service has a `recovery-target`.
+pub(super) fn register_targets(to: &mut Registry, cluster: &ClusterState) {
+    if !targets::are_mentioned(&cluster.cib) {
+        return;
+    }
+    let values = targets::figures(cluster).into_iter().map(|(resource, kind, time)| {
+        let seconds =
+            if time == std::time::Duration::MAX { f64::INFINITY } else { time.as_secs_f64() };
+        (vec![("resource", resource.to_owned()), ("kind", kind.to_owned())], seconds)
+    });
+    let help = "The downtime of each service with a recovery-target: that target, the forecast for the worst single failure, \
+                and the longest one measured in its last drill";
+    many(to, "systole_recovery_seconds", help, values);
 }

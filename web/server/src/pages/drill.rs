@@ -15,11 +15,11 @@ struct Page {
     report: Option<Report>,
 }
 
-fn tone_of(verdict: &Verdict) -> Severity {
+fn tone_of(verdict: &Verdict, is_good: bool) -> Severity {
     match verdict {
-        Verdict::Passed => Severity::Good,
+        Verdict::Passed if is_good => Severity::Good,
         Verdict::Failed | Verdict::NotCaused => Severity::Bad,
-        Verdict::Interrupted | Verdict::NotReached => Severity::Warning,
+        Verdict::Passed | Verdict::Interrupted | Verdict::NotReached => Severity::Warning,
     }
 }
 

@@ -45,6 +45,7 @@ pub(super) fn of(
             || (!case.is_of_resource && case.nodes.first().is_some_and(NodeFault::is_drill)),
         downtime_min_ms,
         downtime_max_ms,
+        targets: Vec::new(),
         resources,
         phases: phases(case, &noticed),
         timeline: timeline(case, view),

@@ -21,7 +21,7 @@ const RELEASES: [([u32; 3], &str, &str); 8] = [
 /// The release that renamed the `stonith-*` and `stop-orphan-*` options.
 const NEW_NAMES: [u32; 3] = [3, 0, 2];
 
-const OWN_SETTINGS: [&str; 13] = [
+const OWN_SETTINGS: [&str; 14] = [
     "check",
     "disruption-min-running",
     "failover-readiness",
@@ -33,6 +33,7 @@ const OWN_SETTINGS: [&str; 13] = [
     "health-changes",
     "monitor-retries",
     "readiness-check",
+    "recovery-target",
     "readiness-check-interval",
     "urgent-only",
 ];

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cib_model::drill_client::{self, FIRST_SUCCESS, Measurement, parameter};
+use cib_model::drill_client::{self, Baseline, FIRST_SUCCESS, Measurement, parameter};
 use serde::{Deserialize, Serialize};
 
 use super::plan::{Method, Plan};
@@ -25,6 +25,18 @@ pub(super) struct Round {
     limit_s: u64,
     /// Set once the cluster has done its work: how long the clients may still need.
     grace_s: Option<u64>,
+    /// How long the clients wait for their first success, if that is longer than usual.
+    #[serde(default)]
+    patience_s: u64,
+}
+
+/// What the clients compare their answers with.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Baselines {
+    /// By the position of the probe in the plan.
+    pub(super) by_slot: BTreeMap<usize, Baseline>,
+    /// The names of the nodes, in which answers may differ.
+    pub(super) nodes: BTreeSet<String>,
 }
 
 /// The result of a client; an error if it was never served, or could not run.
@@ -36,7 +48,16 @@ impl Round {
     }
 
     pub(super) fn continuous(id: String, clients: BTreeMap<usize, String>, limit_s: u64) -> Round {
-        Round { id, clients, limit_s, grace_s: None }
+        Round { id, clients, limit_s, grace_s: None, patience_s: 0 }
+    }
+
+    pub(super) fn with_patience(self, patience_s: u64) -> Round {
+        Round { patience_s, ..self }
+    }
+
+    /// How long its first results may take.
+    pub(super) fn first_answers_s(&self) -> u64 {
+        FIRST_ANSWERS_S + self.patience_s
     }
 
     /// Lets the clients end. Returns how long their results may take.
@@ -52,11 +73,11 @@ impl Round {
         format!("drill-{}-{name}", self.id)
     }
 
-    pub(super) fn tasks(&self, plan: &Plan) -> Vec<Task> {
+    pub(super) fn tasks(&self, plan: &Plan, baselines: &Baselines) -> Vec<Task> {
         let mut tasks = Vec::new();
         for (slot, node) in &self.clients {
             if let Some(probe) = plan.probes.get(*slot) {
-                tasks.push(self.watch(*slot, node, &probe.method));
+                tasks.push(self.watch(*slot, node, &probe.method, baselines));
             }
         }
 
@@ -90,13 +111,14 @@ impl Round {
         }
     }
 
-    fn watch(&self, slot: usize, node: &str, method: &Method) -> Task {
+    fn watch(&self, slot: usize, node: &str, method: &Method, baselines: &Baselines) -> Task {
         let mut agent = drill_client::AGENT.to_owned();
         let mut parameters = Vec::new();
         let mut own = vec![
             (parameter::ROUND, self.id.clone()),
             (parameter::SLOT, slot.to_string()),
             (parameter::LIMIT, self.limit_s.to_string()),
+            (parameter::PATIENCE, self.patience_s.to_string()),
         ];
 
         match method {
@@ -111,6 +133,13 @@ impl Round {
                 own.push((parameter::PORT, port.to_string()));
                 let request = request.as_ref().and_then(|one| serde_json::to_string(one).ok());
                 own.extend(request.map(|text| (parameter::REQUEST, text)));
+
+                let baseline = baselines.by_slot.get(&slot);
+                own.extend(baseline.map(|known| (parameter::BASELINE, known.impression.clone())));
+                own.push((
+                    parameter::NODES,
+                    Vec::from_iter(baselines.nodes.iter().cloned()).join(" "),
+                ));
             }
             Method::Commits(writer) => {
                 agent.clone_from(&writer.agent);
@@ -129,7 +158,7 @@ impl Round {
                 agent: agent.into(),
                 action: drill_client::WATCH,
                 parameters,
-                timeout_s: self.limit_s + FIRST_ANSWERS_S,
+                timeout_s: self.limit_s + self.first_answers_s(),
             },
             reply: Reply::Json,
         }

@@ -11,7 +11,7 @@ use crm_api::Request;
 use crm_api::drill::Order;
 use serde::{Deserialize, Serialize};
 
-use super::clients::{FIRST_ANSWERS_S, Finding};
+use super::clients::Finding;
 use super::plan::{Event, Method, Unit};
 use super::report::{StepResult, Verdict};
 use super::{Drill, Part, Phase, Switch, foresight, pins};
@@ -22,12 +22,10 @@ use crate::observation::Observation;
 use crate::step::{Action, Age, Cause, Failure, Step};
 
 /// How long a fault that has been ordered may take to show.
-const EFFECT_S: u64 = 10;
+pub(super) const EFFECT_S: u64 = 10;
 /// How long the ending waits while a node is missing that the drill has not taken down. Its recovery is not ours to
 /// wait for, and the drill's claim keeps the operator from other planned work.
 const FOREIGN_FAULT_S: u64 = 60;
-/// How long clients may need once their services are back where they worked before.
-const GRACE_S: u64 = 10;
 /// After so long without an action, as in a restored backup, the placement of that time means nothing any more.
 const ABANDONED_MS: u64 = 3_600_000;
 
@@ -47,7 +45,7 @@ pub(super) struct Way {
 }
 
 /// A wait that never fails; `None` once its time is up.
-fn patiently(age: Age, limit_s: u64) -> Option<Step> {
+pub(super) fn patiently(age: Age, limit_s: u64) -> Option<Step> {
     (age.elapsed.as_secs() < limit_s).then(|| Step::wait(u64::MAX, "it did not end"))
 }
 
@@ -90,11 +88,14 @@ impl<S: Switch> Drill<S> {
         let is_cancelled = failure.is_some_and(|failure| failure.cause == Cause::Cancelled);
         let has_timed_out = failure.is_some_and(|failure| failure.cause == Cause::Timeout);
         if let Some(course) = &self.course
-            && (is_cancelled || (course.event.is_node_failure() && !has_timed_out))
+            && (is_cancelled
+                || self.left_off.is_some()
+                || (course.event.is_node_failure() && !has_timed_out))
         {
             way.awaited.clone_from(&course.expectation.lost);
         }
         if idle_ms > ABANDONED_MS {
+            self.left_off = None;
             way.tried = self.plan.units.iter().map(|unit| unit.name.clone()).collect();
             self.touched.clear();
             self.broken.clear();
@@ -196,6 +197,7 @@ impl<S: Switch> Drill<S> {
         let newly_broken = self.note_broken(seen);
         let step = self
             .change_course(seen, newly_broken, &mut way)
+            .or_else(|| self.power_on(seen, age))
             .or_else(|| self.follow_part(seen, age, &mut way))
             .or_else(|| self.end_move(seen, age, &mut way))
             .or_else(|| self.await_rest(seen, age, &way))
@@ -226,8 +228,9 @@ impl<S: Switch> Drill<S> {
             }
         }
 
+        let grace_s = self.grace_s(self.touched_units());
         if let Some(round) = &mut self.round {
-            round.finish(GRACE_S);
+            round.finish(grace_s);
         }
         self.phase = Phase::Collecting;
         Action::new("The cluster is at rest").request(Request::Drill(Order::StepEnds)).into()
@@ -389,22 +392,24 @@ impl<S: Switch> Drill<S> {
     fn collect(&mut self, seen: &Observation<'_>, age: Age) -> Step {
         if let Some(round) = &mut self.round
             && !round.has_ended(seen)
-            && let Some(wait) = patiently(age, round.finish(GRACE_S))
+            && let Some(wait) = patiently(age, round.finish(0))
         {
             return wait;
         }
 
         self.record_measurements(seen);
         self.course = None;
-        self.round = Some(self.single_round(seen, self.usable.iter().copied()));
+        let patience_s = self.grace_s(self.touched_units());
+        self.round =
+            Some(self.single_round(seen, self.usable.iter().copied()).with_patience(patience_s));
         self.phase = Phase::Confirming;
         Action::new("Trying the clients once more").into()
     }
 
     /// Stores the report, and removes the constraints.
     fn conclude(&mut self, seen: &Observation<'_>, age: Age) -> Step {
-        if self.round.as_ref().is_some_and(|round| !round.has_ended(seen))
-            && let Some(wait) = patiently(age, FIRST_ANSWERS_S)
+        if let Some(round) = self.round.as_ref().filter(|round| !round.has_ended(seen))
+            && let Some(wait) = patiently(age, round.first_answers_s())
         {
             return wait;
         }
@@ -421,6 +426,7 @@ impl<S: Switch> Drill<S> {
             return step;
         }
 
+        self.note_last_round(&findings);
         let whereabouts = self.whereabouts(seen);
         for aftermath in self.report.steps.iter_mut().filter_map(|step| step.aftermath.as_mut()) {
             aftermath.clone_from(&whereabouts);
@@ -452,13 +458,31 @@ impl<S: Switch> Drill<S> {
         let has_result =
             |step: &StepResult| step.forecast.is_some() || step.verdict == Verdict::NotCaused;
         let report = if self.report.steps.iter().any(has_result) {
-            self.report.write()
+            self.report.write(&seen.facts.cib)
         } else {
             edit::NOTHING
         };
         let action = Action::new("Storing the result");
         let found = Request::Drill(Order::Found(self.take_findings(seen)));
         action.edit(edit::all([pins::remove(), bans, report])).request(found).into()
+    }
+
+    /// An outage that has outlasted its step's clients has ended only when these were served.
+    fn note_last_round(&mut self, findings: &BTreeMap<usize, Finding>) {
+        for (slot, finding) in findings {
+            if let Some(name) = self.plan.probes[*slot].service.clone() {
+                let error = self.last_errors.entry(name).or_default();
+                *error = error.take().or(finding.clone().err());
+            }
+        }
+
+        let waited_ms = findings.values().flatten().map(|one| one.waited_ms).max().unwrap_or(0);
+        let is_open = |step: &&mut StepResult| {
+            step.clients.iter().any(|one| one.measurement.unserved.is_some())
+        };
+        if let Some(step) = self.report.steps.iter_mut().rfind(is_open) {
+            step.downtime_ms = step.downtime_ms.map(|ms| ms + waited_ms);
+        }
     }
 
     /// Returns once more if a unit does not work where it has ended, and a better node is known. That happens at most once
@@ -500,12 +524,18 @@ impl<S: Switch> Drill<S> {
     fn whereabouts(&self, seen: &Observation<'_>) -> String {
         let mut at_home = Vec::new();
         let mut others = Vec::new();
-        for unit in self.plan.units.iter().filter(|unit| self.touched.contains(&unit.name)) {
+        for unit in self.touched_units() {
             let Unit { name, home, .. } = unit;
-            match unit.node(seen) {
-                Some(node) if node == home => at_home.push(format!("{name} is back on {home}")),
-                Some(node) => others.push(format!("{name} runs on {node}, and not on {home}")),
-                None => others.push(format!("{name} is not running")),
+            match (unit.node(seen), self.last_errors.get(name)) {
+                (None, _) => others.push(format!("{name} is not running")),
+                (Some(node), Some(Some(error))) => {
+                    others.push(format!("{name} runs on {node}, but is not served ({error})"))
+                }
+                (Some(node), _) if node != home => {
+                    others.push(format!("{name} runs on {node}, and not on {home}"))
+                }
+                (_, Some(None)) => at_home.push(format!("{name} is back on {home}")),
+                (_, None) => at_home.push(format!("{name} runs on {home} again")),
             }
         }
         others.extend(

@@ -16,6 +16,10 @@ pub(super) const MONITOR_INTERVAL_MAX: Duration = Duration::from_secs(60);
 pub(super) const MONITOR_MARGIN: Duration = Duration::from_secs(5);
 
 impl Course {
+    pub(super) fn interrupts(&self, unit: &Unit) -> bool {
+        unit.services.iter().any(|id| self.expectation.successors.contains_key(id))
+    }
+
     /// The instances that the step has started or promoted.
     fn started<'a>(&'a self, seen: &'a Observation<'_>) -> impl Iterator<Item = &'a Instance> {
         let successors = self.expectation.successors.iter();
@@ -98,6 +102,7 @@ impl<S: Switch> Drill<S> {
             }
 
             let is_served = own.iter().any(|(probe, seen)| self.is_answer_of(&unit, probe, seen));
+            let mut lack = (!is_served).then(|| self.lack_of_proof(&unit, &own));
             for name in &unit.services {
                 let mut here = seen.instances_of(name).filter(|one| one.node == node);
                 let finding = match here.all(|one| one.is_confirmed) {
@@ -105,7 +110,17 @@ impl<S: Switch> Drill<S> {
                     true => Finding::Ran,
                     false => Finding::Started,
                 };
+                if finding == Finding::Started {
+                    lack.get_or_insert(format!("no monitor has shown that {name} keeps running"));
+                }
                 self.note_finding(name, node, finding);
+            }
+
+            if let Some(lack) = lack.filter(|_| has_moved)
+                && let Some(result) = self.result()
+            {
+                result.is_unproven = true;
+                self.report.unproven.insert(unit.name.clone(), lack);
             }
         }
     }
@@ -123,20 +138,16 @@ impl<S: Switch> Drill<S> {
         }
     }
 
-    /// Adds a remark for each service of a step whose survival no monitor has checked.
+    /// Notes each service of a step whose survival no monitor has checked.
     pub(super) fn remark_on_unmonitored(&mut self, seen: &Observation<'_>, course: &Course) {
         let is_too_seldom = |interval: Duration| interval > MONITOR_INTERVAL_MAX;
         for instance in course.started(seen) {
-            let remark = format!(
-                "The drill has not shown that {} keeps running after its start. That takes a monitor with an \
-                 interval of at most {} s.",
-                instance.lineage[0],
-                MONITOR_INTERVAL_MAX.as_secs()
-            );
-            if instance.monitor_interval.is_none_or(is_too_seldom)
-                && !self.report.remarks.contains(&remark)
-            {
-                self.report.remarks.push(remark);
+            if instance.monitor_interval.is_none_or(is_too_seldom) {
+                self.note_untested(format!(
+                    "Whether {} keeps running after its start. That takes a monitor with an interval of at most {} s.",
+                    instance.lineage[0],
+                    MONITOR_INTERVAL_MAX.as_secs()
+                ));
             }
         }
     }

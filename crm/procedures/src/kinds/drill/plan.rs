@@ -6,12 +6,13 @@ use std::net::IpAddr;
 use cib_model::server_check::{Protocol, Request};
 use serde::{Deserialize, Serialize};
 
+use crate::guard::Expectation;
 use crate::observation::Observation;
 
 /// The record is rewritten with each action, and the report stays in the CIB.
 pub const STEPS_MAX: usize = 100;
 /// Each client is a process that makes ten requests a second.
-pub const PROBES_MAX: usize = 32;
+pub const PROBES_MAX: usize = 64;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
@@ -21,8 +22,17 @@ pub struct Plan {
     pub events: Vec<Event>,
     /// The ids of the fence devices, if a step depends on them.
     pub devices: Vec<String>,
-    /// What the drill leaves out, as sentences.
+    /// What the user should know beforehand, as sentences.
     pub remarks: Vec<String>,
+    /// What the drill leaves out, as sentences.
+    #[serde(default)]
+    pub untested: Vec<String>,
+    /// The command that has ordered it, without the user's own test.
+    #[serde(default)]
+    pub scope: String,
+    /// The nodes whose fence devices can leave them off, and switch them on later.
+    #[serde(default)]
+    pub switchable: BTreeSet<String>,
     /// The time limit for a recovery, and for the return of a node.
     pub timeout_s: u64,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -50,6 +60,12 @@ pub struct Unit {
     pub home: String,
     /// The replicated service whose own switchover moves it. Otherwise constraints do.
     pub switches: Option<String>,
+    /// How long its slowest server may take from its start to its first answer.
+    #[serde(default)]
+    pub warm_up_s: u64,
+    /// The shortest `recovery-target` of its services.
+    #[serde(default)]
+    pub target_ms: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -144,6 +160,23 @@ pub struct Writer {
 impl Plan {
     pub fn unit(&self, name: &str) -> Option<&Unit> {
         self.units.iter().find(|unit| unit.name == name)
+    }
+
+    /// The services that a move or a kill interrupts besides its own, by the names that users know.
+    pub fn bystanders(&self, event: &Event, expectation: &Expectation) -> Vec<String> {
+        let (Event::Move { service, .. } | Event::Kill { service, .. }) = event else {
+            return Vec::new();
+        };
+
+        let name_of = |id: &String| {
+            self.units
+                .iter()
+                .find(|unit| unit.services.contains(id))
+                .map_or(id, |unit| &unit.name)
+                .clone()
+        };
+        let names = BTreeSet::from_iter(expectation.successors.keys().map(name_of));
+        names.into_iter().filter(|name| name != service).collect()
     }
 
     /// A clause for the event, such as `www moves to beta`.
@@ -248,6 +281,13 @@ impl Method {
             }
             Method::Commits(writer) => format!("commits through {}", writer.hosts.join(", ")),
             Method::Command(_) => "your command".to_owned(),
+        }
+    }
+
+    /// Takes over the protocol that a client has found out.
+    pub(super) fn learn(&mut self, protocol: Protocol) {
+        if let Method::Port { request: Some(request), .. } = self {
+            request.protocol = protocol;
         }
     }
 

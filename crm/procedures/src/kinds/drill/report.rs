@@ -1,22 +1,26 @@
-//! The result of the last failover drill, and its place in the CIB.
+//! The results of the latest failover drills, and their place in the CIB.
 //!
-//! It is a block of cluster options, so it survives the loss of all daemons, and is part of every backup. A field that is
+//! They are a block of cluster options, so they survive the loss of all daemons, and are part of every backup. A field that is
 //! added after a release needs a default.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::drill_client::Measurement;
-use cib_store::{Operation, Target};
-use cib_xml::{Doc, Node};
+use cib_store::{Operation, Target, Version};
+use cib_xml::{Doc, Node, Style};
 use crm_readiness::Fingerprint;
 use serde::{Deserialize, Serialize};
 
 use super::plan::Event;
-use crate::edit;
+use crate::{Facts, edit};
 
 /// The id of the block.
 pub const BLOCK: &str = "systole-drill-report";
 const PAIR: &str = "systole-drill-report-result";
+/// A year of monthly drills.
+pub const REPORTS_MAX: usize = 12;
+/// Every command reads the CIB, so the earlier reports together may have only this size.
+const EARLIER_BYTES_MAX: usize = 96 << 10;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -30,8 +34,14 @@ pub struct Report {
     /// Why it has not passed.
     pub reason: Option<String>,
     pub steps: Vec<StepResult>,
-    /// What it has left out, and what it could not put back, as sentences.
+    /// What it could not put back, and what else the reader should know, as sentences.
     pub remarks: Vec<String>,
+    /// What it has not tested, as sentences.
+    pub untested: Vec<String>,
+    /// The units that have moved, but have not served a client, each with the reason as a clause.
+    pub unproven: BTreeMap<String, String>,
+    /// `None` in a report of release 0.6.0.
+    pub origin: Option<Origin>,
     /// What the result depends on.
     pub subjects: Vec<Subject>,
     /// The cluster nodes at that time.
@@ -40,6 +50,37 @@ pub struct Report {
     /// take these over into their records of evidence.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unserved: BTreeSet<(String, String)>,
+}
+
+/// What was tested.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Origin {
+    pub cluster: String,
+    /// The release of the DC.
+    pub release: String,
+    /// The CIB's version, as in the history, and a digest of its resources, constraints and fencing levels.
+    pub configuration: String,
+    pub digest: String,
+    /// See [`Plan::scope`](super::Plan::scope).
+    pub scope: String,
+}
+
+impl Origin {
+    pub(super) fn of(facts: &Facts, scope: &str) -> Origin {
+        let mut fingerprint = Fingerprint::new();
+        for name in ["resources", "constraints", "fencing-topology"] {
+            let section = cib_model::section(facts.cib.root(), name);
+            fingerprint.add(&[&section.map(|all| all.to_xml(Style::Compact)).unwrap_or_default()]);
+        }
+        Origin {
+            cluster: facts.info.cluster.clone(),
+            release: env!("CARGO_PKG_VERSION").to_owned(),
+            configuration: Version::of(&facts.cib).to_string(),
+            digest: format!("{:016x}", fingerprint.finish()),
+            scope: scope.to_owned(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,6 +112,15 @@ pub struct StepResult {
     pub downtime_ms: Option<u64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub clients: Vec<ClientResult>,
+    /// See [`Plan::bystanders`](super::Plan::bystanders).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub bystanders: Vec<String>,
+    /// It has passed, but its service is among [`Report::unproven`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unproven: bool,
+    /// It has passed otherwise, but has taken too long, as this clause says.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missed_target: Option<String>,
     /// Why it has not passed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
@@ -113,6 +163,8 @@ pub struct Subject {
     /// The primitive or bundle that clients use, and the longest time for which they were still not served after it had
     /// started.
     pub lag: Option<(String, u64)>,
+    /// Its longest interruption in a step that has passed.
+    pub downtime_ms: Option<u64>,
 }
 
 impl StepResult {
@@ -124,6 +176,9 @@ impl StepResult {
             forecast: None,
             downtime_ms: None,
             clients: Vec::new(),
+            bystanders: Vec::new(),
+            is_unproven: false,
+            missed_target: None,
             reason: None,
             culprit: None,
             aftermath: None,
@@ -135,7 +190,7 @@ impl StepResult {
 impl Subject {
     pub(super) fn new(cib: &Doc, name: &str, resources: Vec<String>) -> Subject {
         let definition = definition(cib, &resources);
-        Subject { name: name.to_owned(), resources, definition, lag: None }
+        Subject { name: name.to_owned(), resources, definition, lag: None, downtime_ms: None }
     }
 
     /// Whether its resources are still configured as they were.
@@ -167,18 +222,48 @@ fn definition(cib: &Doc, resources: &[String]) -> u64 {
 }
 
 impl Report {
-    /// `None` if there was no drill, or if ACLs hide its report.
+    /// The last one. `None` if there was no drill, or if ACLs hide its report.
     pub fn read(cib: &Doc) -> Option<Report> {
-        let options = cib_model::section(cib.root(), "crm_config")?;
-        let block = options.children().find(|block| block.attr("id") == Some(BLOCK))?;
-        serde_json::from_str(block.find_id(PAIR)?.attr("value")?).ok()
+        Report::all(cib).next()
     }
 
-    /// Replaces the previous report.
-    pub(super) fn write(&self) -> Operation {
-        let json = serde_json::to_string(self).expect("all keys are strings");
+    /// The newest first.
+    pub fn all(cib: &Doc) -> impl Iterator<Item = Report> {
+        let options =
+            cib_model::section(cib.root(), "crm_config").into_iter().flat_map(Node::children);
+        let pairs =
+            options.filter(|block| block.attr("id") == Some(BLOCK)).flat_map(Node::children);
+        pairs.filter_map(|pair| serde_json::from_str(pair.attr("value")?).ok())
+    }
+
+    /// The latest subject of each name, if its resources have not changed since.
+    pub fn current_subjects(cib: &Doc) -> Vec<Subject> {
+        let mut names = BTreeSet::new();
+        let all = Report::all(cib).flat_map(|report| report.subjects);
+        all.filter(|subject| names.insert(subject.name.clone()) && subject.is_current(cib))
+            .collect()
+    }
+
+    /// Puts it before the earlier reports, which lose their timelines.
+    pub(super) fn write(&self, cib: &Doc) -> Operation {
+        let json = |report: &Report| serde_json::to_string(report).expect("all keys are strings");
         let mut doc = Doc::with_attrs("cluster_property_set", &[("id", BLOCK)]);
-        doc.append_with(doc.root_id(), "nvpair", &[("id", PAIR), ("name", PAIR), ("value", &json)]);
+        let mut add = |id: &str, value: &str| {
+            doc.append_with(doc.root_id(), "nvpair", &[("id", id), ("name", id), ("value", value)]);
+        };
+        add(PAIR, &json(self));
+
+        let mut bytes = 0;
+        for (number, mut earlier) in (1..REPORTS_MAX).zip(Report::all(cib)) {
+            for step in &mut earlier.steps {
+                step.timeline.clear();
+            }
+            let text = json(&earlier);
+            bytes += text.len();
+            if bytes <= EARLIER_BYTES_MAX {
+                add(&format!("{PAIR}-{number}"), &text);
+            }
+        }
 
         let xpath = format!("/cib/configuration/crm_config/*[@id='{BLOCK}']");
         let target = Target::Section("crm_config".to_owned());
@@ -212,4 +297,31 @@ pub(super) fn cluster_nodes(cib: &Doc) -> BTreeSet<String> {
     let nodes = cib_model::section(cib.root(), "nodes").into_iter().flat_map(Node::children);
     let members = nodes.filter(|node| node.attr("type") != Some("remote"));
     members.filter_map(|node| node.attr("uname")).map(str::to_owned).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_reports_are_dropped_by_number_and_by_size() {
+        let after_drills = |remark_bytes: usize| {
+            let mut cib = Doc::parse(
+                "<cib validate-with='none' admin_epoch='0' epoch='1' num_updates='0'><configuration><crm_config/>\
+                 <nodes/><resources/><constraints/></configuration><status/></cib>",
+            )
+            .unwrap();
+            for began_s in 1..=20 {
+                let report = Report {
+                    began_s,
+                    remarks: vec!["x".repeat(remark_bytes)],
+                    ..Report::default()
+                };
+                cib = edit::after(&cib, &report.write(&cib)).unwrap();
+            }
+            Vec::from_iter(Report::all(&cib).map(|report| report.began_s))
+        };
+        assert_eq!(after_drills(10), Vec::from_iter((9..=20).rev()));
+        assert_eq!(after_drills(40_000), [20, 19, 18]);
+    }
 }

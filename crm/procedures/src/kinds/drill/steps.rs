@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::crash_loop::PROBATION;
+use cib_model::moves;
 use common_text::command;
 use crm_api::Request;
 use crm_api::drill::{CUT_MAX_S, Fault, Order};
@@ -11,10 +12,10 @@ use crm_fencer::State;
 use super::clients::{self, FIRST_ANSWERS_S, Round};
 use super::evidence::{MONITOR_INTERVAL_MAX, MONITOR_MARGIN};
 use super::plan::{Event, Method, Unit};
-use super::report::{self, ClientResult, Forecast, StepResult, Subject, Verdict};
+use super::report::{self, Forecast, StepResult, Subject, Verdict};
 use super::{Before, Course, Drill, Part, Phase, Switch, foresight, pins};
 use crate::guard::Expectation;
-use crate::kinds::{FenceDrill, fence_drill};
+use crate::kinds::FenceDrill;
 use crate::observation::{FailedOperation, Observation};
 use crate::step::{Action, Age, Cause, Failure, Step};
 
@@ -29,9 +30,6 @@ const CHECKS_S: u64 = 30;
 const PERSON_S: u64 = 600;
 /// How long agents may take to set the attribute on which a start or promotion depends.
 const ATTRIBUTE_S: u64 = 30;
-/// How long clients may stay unserved after the cluster has done its work. That is also how long a firewall on the
-/// successor keeps the real clients out, so it allows only for a program that loads its data, or a slow switch.
-pub(super) const GRACE_S: u64 = 20;
 /// A cut outlasts the forecast recovery by this much, so that it does not end just before a slow fence.
 const CUT_MARGIN_S: u64 = 20;
 
@@ -75,11 +73,15 @@ impl<S: Switch> Drill<S> {
             redundancy: seen.redundancy.clone(),
             failures: seen.failures.iter().map(|failure| failure.id.clone()).collect(),
             fail_counts: seen.fail_counts.clone(),
+            moves: self.moves(seen).into_keys().collect(),
         };
         self.report.began_s = seen.facts.now.seconds;
         self.report.took_ms = 0;
         self.report.remarks.clone_from(&self.plan.remarks);
+        self.report.untested.clone_from(&self.plan.untested);
         self.report.nodes = report::cluster_nodes(&seen.facts.cib);
+        self.report.origin = Some(report::Origin::of(seen.facts, &self.plan.scope));
+        self.baselines.nodes = self.report.nodes.union(&seen.online).cloned().collect();
 
         self.round = Some(self.single_round(seen, 0..self.plan.probes.len()));
         self.phase = Phase::TryingClients;
@@ -95,12 +97,17 @@ impl<S: Switch> Drill<S> {
         for (slot, finding) in round.findings(seen) {
             let (method, node) = (&self.plan.probes[slot].method, &round.clients[&slot]);
             match (finding, method) {
-                (Ok(_), _) => _ = self.usable.insert(slot),
+                (Ok(measurement), _) => {
+                    self.usable.insert(slot);
+                    if let Some(baseline) = measurement.baseline {
+                        self.note_baseline(slot, baseline);
+                    }
+                }
                 (Err(error), Method::Command(_)) => {
                     let reason = format!("your command fails on {node} before the first step: {error}");
                     return Err(Cause::Refused.because(reason));
                 }
-                (Err(error), _) => self.report.remarks.push(format!(
+                (Err(error), _) => self.report.untested.push(format!(
                     "The drill did without {}, which failed on {node} before the first step: {error}.",
                     method.title()
                 )),
@@ -136,7 +143,27 @@ impl<S: Switch> Drill<S> {
         }
     }
 
-    /// Together with the drill's ban, a standby would leave a service no node. Maintenance would falsify the times.
+    /// The constraints of `resource move` and `resource ban` on the units, each with the name of its unit.
+    fn moves(&self, seen: &Observation<'_>) -> BTreeMap<String, &str> {
+        let constraints = cib_model::section(seen.facts.cib.root(), "constraints");
+        let mut found = BTreeMap::new();
+        for constraint in constraints.into_iter().flat_map(|all| all.children()) {
+            let [id, resource, node] =
+                ["id", "rsc", "node"].map(|name| constraint.attr(name).unwrap_or_default());
+            let is_about = |unit: &&Unit| {
+                unit.contains(&[resource.to_owned()])
+                    || unit.services.iter().any(|own| own == resource)
+            };
+            if (id.starts_with(moves::BAN_PREFIX) || id.starts_with(moves::PREFER_PREFIX))
+                && let Some(unit) = self.plan.units.iter().find(is_about)
+            {
+                found.insert(format!("{id} {node}"), unit.name.as_str());
+            }
+        }
+        found
+    }
+
+    /// Together with the drill's ban, a standby or another ban would leave a service no node. Maintenance would falsify the times.
     fn change_by_operator(&self, seen: &Observation<'_>) -> Option<String> {
         let drained = self.course.as_ref().and_then(|course| match &course.event {
             Event::FenceTest { node } | Event::WatchdogTest { node } => Some(node),
@@ -145,6 +172,12 @@ impl<S: Switch> Drill<S> {
         let mut in_standby = seen.in_standby.difference(&self.before.in_standby);
         if let Some(node) = in_standby.find(|node| Some(*node) != drained) {
             return Some(format!("{node} was put into standby"));
+        }
+
+        if let Some((_, name)) =
+            self.moves(seen).into_iter().find(|(id, _)| !self.before.moves.contains(id))
+        {
+            return Some(format!("{name} was moved or banned by hand"));
         }
 
         let unit = self.plan.units.iter().find(|unit| !unit.is_managed(seen))?;
@@ -187,7 +220,10 @@ impl<S: Switch> Drill<S> {
                     "it is not safe that {title}: {}",
                     reason.as_deref().unwrap_or_default()
                 ))),
-                None => Ok(self.end(seen, age, None, 0)),
+                None => match self.final_complaint() {
+                    Some(complaint) => Err(failed(complaint)),
+                    None => Ok(self.end(seen, age, None, 0)),
+                },
             };
         };
 
@@ -200,6 +236,7 @@ impl<S: Switch> Drill<S> {
         let mut result = StepResult::new(&event, self.plan.title(&event));
         match self.foresee(seen, &event) {
             Ok(expectation) => {
+                result.bystanders = self.plan.bystanders(&event, &expectation);
                 self.report.steps.push(result);
                 Ok(self.start_clients(seen, event, expectation))
             }
@@ -292,7 +329,7 @@ impl<S: Switch> Drill<S> {
         self.touched.extend(interrupted.map(|unit| unit.name.clone()));
 
         // The clients also outlast the return of the services, if the step fails.
-        let limit_s = PERSON_S + 3 * self.plan.timeout_s;
+        let limit_s = PERSON_S + 4 * self.plan.timeout_s;
         self.round = Some(Round::continuous(self.round_id(), clients, limit_s));
 
         let mut nodes = expectation.lost.clone();
@@ -362,8 +399,7 @@ impl<S: Switch> Drill<S> {
                     Some(Part::Fence(Box::new(FenceDrill::of_watchdog(node, self.plan.timeout_s))));
                 Action::new(format!("Testing the watchdog of {node}"))
             }
-            Event::PowerOff { .. } => Action::new(format!("Powering {node} off and on"))
-                .request(fence_drill::fence_request(node)),
+            Event::PowerOff { .. } => self.power_off(node),
             Event::CutOff { .. } => {
                 let seconds = (forecast.downtime_ms / 1000 + CUT_MARGIN_S).min(CUT_MAX_S);
                 let order = Order::Cause { node: node.to_owned(), fault: Fault::Cut { seconds } };
@@ -521,8 +557,9 @@ impl<S: Switch> Drill<S> {
             result.downtime_ms = is_timed.then_some(took_ms);
         }
 
+        let grace_s = self.grace_s(self.plan.units.iter().filter(|unit| course.interrupts(unit)));
         if let Some(round) = &mut self.round {
-            round.finish(GRACE_S);
+            round.finish(grace_s);
         }
         self.phase = Phase::Measuring;
         Action::new("The agents report that all services run").into()
@@ -543,7 +580,7 @@ impl<S: Switch> Drill<S> {
         if let Some(round) = &mut self.round
             && !round.has_ended(seen)
         {
-            return Ok(Step::wait(round.finish(GRACE_S), "the clients did not report"));
+            return Ok(Step::wait(round.finish(0), "the clients did not report"));
         }
 
         self.remark_on_unmonitored(seen, course);
@@ -553,6 +590,8 @@ impl<S: Switch> Drill<S> {
             return Err(failed(complaint));
         }
 
+        self.compare_with_targets(course);
+        self.note_early_return(seen, course);
         self.phase = Phase::Settling;
         let note = match self.course.as_ref().map(|course| &course.event) {
             Some(Event::PullCords { node }) => {
@@ -566,39 +605,16 @@ impl<S: Switch> Drill<S> {
         Ok(Action::new(note).into())
     }
 
-    fn complaint(&self, seen: &Observation<'_>, client: &ClientResult) -> Option<String> {
-        let ClientResult { service, title, node, measurement } = client;
-        if let Some(error) = &measurement.unserved {
-            let host =
-                service.as_deref().and_then(|name| Some((name, self.plan.unit(name)?.node(seen)?)));
-            return Some(match host {
-                Some((name, host)) => format!(
-                    "{name} runs on {host}, but {title} from {node} fail: {error}; check the firewall of {host}, \
-                     the service's log there, and on which addresses it listens"
-                ),
-                None => format!("{title} failed on {node}: {error}"),
-            });
-        }
-
-        let commits = measurement.commits?;
-        match commits.lost {
-            Some(0) => None,
-            Some(lost) => {
-                Some(format!("{lost} of {} acknowledged commits were lost", commits.acknowledged))
-            }
-            None => {
-                let error = measurement.unreviewed.as_deref().unwrap_or("no reason was given");
-                Some(format!("{title} could not be read back on {node}: {error}"))
-            }
-        }
-    }
-
     fn await_redundancy(
         &mut self,
         seen: &Observation<'_>,
         age: Age,
         course: &Course,
     ) -> Result<Step, Failure> {
+        if let Some(step) = self.power_on(seen, age) {
+            return Ok(step);
+        }
+
         let limit_s = self.plan.timeout_s + if course.event.needs_person() { PERSON_S } else { 0 };
         if seen.is_idle()
             && let Some(step) = self.clean_up(seen, age)
@@ -615,6 +631,7 @@ impl<S: Switch> Drill<S> {
 
         Self::ensure_fenced(seen, course)?;
 
+        self.note_returns(seen, course);
         self.note_subjects(seen, course);
         let mut note = String::new();
         if let Some(result) = self.result() {
@@ -644,6 +661,15 @@ impl<S: Switch> Drill<S> {
             BTreeSet::from_iter(self.report.subjects.iter().map(|subject| subject.name.clone()));
         for (name, resources) in proved.into_iter().filter(|(name, _)| !known.contains(*name)) {
             self.report.subjects.push(Subject::new(&seen.facts.cib, name, resources));
+        }
+
+        for unit in &self.plan.units {
+            let downtime_ms = self.downtime_of(unit, course);
+            if let Some(subject) =
+                self.report.subjects.iter_mut().find(|subject| subject.name == unit.name)
+            {
+                subject.downtime_ms = subject.downtime_ms.max(downtime_ms);
+            }
         }
 
         let clients = self.report.steps.last().into_iter().flat_map(|result| &result.clients);

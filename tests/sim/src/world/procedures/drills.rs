@@ -35,6 +35,8 @@ enum Twist {
     Firewall,
     /// `vip` runs, but can start only on the node of the first step.
     BrokenHome,
+    /// The fence devices of two nodes are swapped.
+    SwappedDevices,
 }
 
 pub fn drills(scenario: &Scenario) -> Report {
@@ -75,10 +77,10 @@ impl Trial {
             Twist::Fault,
         ]);
 
-        let twist = if twist == Twist::Cancel && seed.is_multiple_of(3) {
-            Twist::BrokenHome
-        } else {
-            twist
+        let twist = match twist {
+            Twist::Cancel if seed.is_multiple_of(3) => Twist::BrokenHome,
+            Twist::Fault if seed.is_multiple_of(4) => Twist::SwappedDevices,
+            other => other,
         };
 
         let home = placement["vip"][0];
@@ -92,11 +94,18 @@ impl Trial {
                 self.world.hooks.only_on = first.map(|node| ("vip", node));
                 placement = [("vip", Vec::from_iter(first))].into();
             }
+            Twist::SwappedDevices => {
+                let other = self.nodes().into_iter().rfind(|node| *node != home);
+                self.world.faults.swapped_bmcs = other.map(|other| [home, other]);
+                self.has_had_fault = true;
+            }
             Twist::None | Twist::Cancel | Twist::Fault => {}
         }
 
-        let is_hard = self.rng.chance(500);
-        let needs_vip = matches!(twist, Twist::FailingStart | Twist::Firewall | Twist::BrokenHome);
+        let is_hard = self.rng.chance(500) || twist == Twist::SwappedDevices;
+        let needs_vip = !matches!(twist, Twist::None | Twist::Cancel | Twist::Fault);
+        let is_interrupted =
+            matches!(twist, Twist::BrokenHome | Twist::SwappedDevices) && self.rng.chance(500);
         let Some(steps) = self.order_drill(is_hard, needs_vip) else {
             return self.violate("no drill could be ordered");
         };
@@ -107,9 +116,14 @@ impl Trial {
         match twist {
             Twist::Cancel => self.cancel_drill(),
             Twist::Fault => self.strike(),
-            Twist::None | Twist::FailingStart | Twist::Firewall | Twist::BrokenHome => {}
+            _ if is_interrupted => self.cancel_drill(),
+            _ => {}
         }
         self.follow_drill(END_WITHIN_MS, is_hard);
+        if self.has_cancelled && twist == Twist::BrokenHome {
+            // It may not have left its home, or not have passed anywhere else.
+            placement.clear();
+        }
 
         self.world.drill.firewall = None;
         self.finish_drill(twist, &placement);
@@ -146,6 +160,10 @@ impl Trial {
         let cluster = ClusterState::of(workloads_list::ALL, facts);
         let mut plan =
             crm_health::drill::plan(&cluster, &scope, &BTreeMap::new(), Vec::new()).ok()?;
+
+        if self.rng.chance(750) {
+            plan.switchable = self.world.names.values().cloned().collect();
+        }
 
         // The simulated agents have neither addresses nor processes.
         if plan.unit("vip").is_some() {
@@ -232,7 +250,10 @@ impl Trial {
         let verdict = report.as_ref().map(|report| report.verdict);
         let is_true = match twist {
             Twist::None => verdict == Some(Verdict::Passed),
-            Twist::FailingStart | Twist::Firewall | Twist::BrokenHome => {
+            Twist::BrokenHome | Twist::SwappedDevices if self.has_cancelled => {
+                verdict != Some(Verdict::Passed)
+            }
+            Twist::FailingStart | Twist::Firewall | Twist::BrokenHome | Twist::SwappedDevices => {
                 verdict == Some(Verdict::Failed)
             }
             Twist::Cancel => verdict != Some(Verdict::Failed),
@@ -260,7 +281,9 @@ impl Trial {
         // The failure of a broken home stays on record, until an operator has repaired it.
         match (text("status")?.contains("fail-count-"), twist == Twist::BrokenHome) {
             (true, false) => Some("a fail count is left".to_owned()),
-            (false, true) => Some("the failure at home is forgotten".to_owned()),
+            (false, true) if !self.has_cancelled => {
+                Some("the failure at home is forgotten".to_owned())
+            }
             _ => None,
         }
     }
