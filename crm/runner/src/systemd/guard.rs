@@ -19,7 +19,7 @@ use super::parts::{self, Role};
 use super::protocol::Activity;
 use super::reconnect::is_interruption;
 use super::unit::Unit;
-use super::wanted::WANTED;
+use super::wanted::{WANTED, is_resource};
 use super::{BOOTED, failed, jobs};
 use crate::tasks;
 
