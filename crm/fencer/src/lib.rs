@@ -285,10 +285,16 @@ impl Fencer {
                 unless_returned,
                 delay_ms,
             } => {
-                let id = self.new_id(&target);
-                self.tickets.push((ticket, id.clone()));
                 // A member is not fenced for being missing, so its presence cancels nothing.
                 let unless_returned = unless_returned && !self.members.contains(&target);
+                if let Some(id) =
+                    self.power_off_by_drill(&target, incarnation).filter(|_| unless_returned)
+                {
+                    return self.tickets.push((ticket, id));
+                }
+
+                let id = self.new_id(&target);
+                self.tickets.push((ticket, id.clone()));
                 let message = Message::Begin {
                     id,
                     target,
@@ -681,6 +687,22 @@ impl Fencer {
                 && pending.incarnation == request.incarnation
                 && !self.outdated.contains(&pending.id)
         })
+    }
+
+    /// A drill's pending power-off, which is why its target is missing. A reboot would end the time that it is to stay off,
+    /// also if its request were delivered just after the power-off has ended.
+    fn power_off_by_drill(
+        &self,
+        target: &str,
+        incarnation: Option<Incarnation>,
+    ) -> Option<OperationId> {
+        let own = self.pending.values().find(|pending| {
+            (&*pending.target, pending.action, pending.incarnation)
+                == (target, FenceAction::Off, incarnation)
+                && is_drill(&pending.client)
+                && !self.outdated.contains(&pending.id)
+        });
+        own.map(|record| record.id.clone())
     }
 
     /// Attaches a request to an operation in progress, which no single requester can withdraw from then on.

@@ -14,7 +14,7 @@ use cib_model::{Attrs, INFINITY, Model, ResourceDef, Role, Time, text};
 use cib_xml::Doc;
 use crm_executor::Agent;
 use crm_scheduler::overview::{NodeSort, Overview, RscView, overview};
-use crm_servers::Server;
+pub use crm_servers::Server;
 
 use self::addresses::Addresses;
 use crate::services::{self, Service, lineage, parameters};
@@ -119,12 +119,9 @@ fn names_of(def: &ResourceDef, params: &Attrs) -> Vec<String> {
     let known = known_agents::of(def);
 
     let mut names = match (def.class.as_deref(), known.kind) {
-        // Other processes may run the same program.
         (Some("ocf"), AgentKind::Process(parameter)) => {
             let words = command_in(params, parameter);
-            return Vec::from_iter(
-                known_servers::started_by(&words).map(|one| one.names[0].to_owned()),
-            );
+            Vec::from_iter(known_servers::started_by(&words).map(|server| server.names[0]))
         }
         (Some("ocf"), _) if known.services.is_empty() => {
             Vec::from_iter(known_servers::of_agent(agent).map(|server| server.names[0]))

@@ -48,6 +48,8 @@ pub struct Instance {
     pub monitor_interval: Option<std::time::Duration>,
     /// A monitor has confirmed its last start: see [`cib_model::crash_loop::PROBATION`].
     pub is_confirmed: bool,
+    /// The ports on which it answers its own node.
+    pub ports: Vec<u16>,
 }
 
 #[derive(Clone, Debug)]

@@ -378,6 +378,9 @@ impl Answers {
                 Some(None) => "it has not answered in time".to_owned(),
                 None => "it has not been started again".to_owned(),
             };
+            if let Some(running) = self.running.get_mut(&one.server) {
+                running.watch.renew_patience(now);
+            }
             self.end_verification(Err(reason));
         }
     }

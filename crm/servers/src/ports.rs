@@ -7,6 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use cib_model::server_check::{Check, Protocol, Request};
 use cib_model::{base_name, unit_name};
 use crm_api::inquiry::Listener;
+use crm_executor::environment::NATIVE_PROVIDER;
 
 use crate::server::Server;
 
@@ -57,8 +58,14 @@ pub fn owned<'a>(
             if own_unit.is_some() {
                 return server.names.iter().any(|own| own == name);
             }
+            // The host's own unit runs the same program, as with `sshd`. No built-in agent starts a unit.
+            if server.agent.provider.as_deref() == Some(NATIVE_PROVIDER)
+                && server.names.iter().any(|own| own == name)
+            {
+                return false;
+            }
         }
-        // An agent's `su` clears the environment.
+        // An agent's `su` clears the environment, and a server may overwrite it with its title.
         server.names.contains(&listener.program)
     };
     listeners.iter().filter(is_owned).collect()

@@ -20,6 +20,9 @@ const PATHS_MAX: usize = 3;
 #[serde(default)]
 pub struct AnswerReport {
     pub state: Answering,
+    /// The ports on which it has answered without an error, or has accepted a connection.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ports: Vec<u16>,
     /// Of those that it serves, the one that ends first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate: Option<Certificate>,
@@ -41,6 +44,8 @@ pub enum Answering {
     /// It answers with errors, unlike before, or unlike its check demands.
     Errs(String),
     Silent(String),
+    /// It fails a check that was declared while it ran, which may as well be a mistake in that.
+    NeverPassed(String),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use common_text::command;
 use common_text::format::listed;
 use crm_api::reload::{Failure, FailureKind, Order, Report};
 use crm_api::{Request, Response};
-use crm_health::servers;
+use crm_health::servers::{self, Server};
 
 use crate::configure::resource::{find, set_target_role};
 use crate::state::status::view_of;
@@ -22,6 +22,7 @@ const FILES_MAX: usize = 5;
 pub struct Reloaded {
     pub id: String,
     pub report: Report,
+    has_named_files: bool,
     may_restart: bool,
 }
 
@@ -29,7 +30,11 @@ pub struct Reloaded {
 ///
 /// # Errors
 /// If there is none, or if the cluster does not manage one of them.
-pub fn services_of(cluster: &mut Cluster, id: &str) -> anyhow::Result<Vec<String>> {
+pub fn services_of(
+    cluster: &mut Cluster,
+    id: &str,
+    from: Option<&str>,
+) -> anyhow::Result<Vec<Server>> {
     let cib = cluster.cib()?;
     let inside = find(&cib, id)?.descendants().filter(|element| element.name() == "primitive");
     let mut ids = BTreeSet::from_iter(inside.filter_map(|element| element.attr("id")));
@@ -47,7 +52,12 @@ pub fn services_of(cluster: &mut Cluster, id: &str) -> anyhow::Result<Vec<String
             format!("the cluster does not manage {} at present; reload it by hand", server.id);
         return Err(ErrorKind::Refused.error(reason));
     }
-    Ok(own.into_iter().map(|server| server.id).collect())
+    if from.is_some() && !own.iter().any(Server::has_named_files) {
+        return Err(
+            ErrorKind::Usage.error(format!("--from has no effect, because {id} names no files"))
+        );
+    }
+    Ok(own)
 }
 
 /// Reloads one service. A hold forbids the restart of a unit that cannot reload, unless `is_forced`.
@@ -56,7 +66,7 @@ pub fn services_of(cluster: &mut Cluster, id: &str) -> anyhow::Result<Vec<String
 /// If the order is not accepted. A failed reload is told by [`Reloaded::error`].
 pub fn reload(
     cluster: &mut Cluster,
-    id: &str,
+    server: &Server,
     from: Option<&str>,
     is_forced: bool,
 ) -> anyhow::Result<Reloaded> {
@@ -66,6 +76,7 @@ pub fn reload(
         );
     }
 
+    let (id, has_named_files) = (&server.id, server.has_named_files());
     let stop = set_target_role(&cluster.cib()?, id, Some(Role::Stopped))?;
     let may_restart =
         is_forced || cluster.check_change(&stop)?.is_none_or(|verdict| !verdict.has_objections);
@@ -73,7 +84,7 @@ pub fn reload(
     let order = Order { resource: id.to_owned(), from: from.map(str::to_owned), may_restart };
     match cluster.ask(Request::ReloadService(order))? {
         Response::ServiceReloaded(report) => {
-            Ok(Reloaded { id: id.to_owned(), report: *report, may_restart })
+            Ok(Reloaded { id: id.to_owned(), report: *report, has_named_files, may_restart })
         }
         other => bail!("unexpected response from the daemon: {other:?}"),
     }
@@ -94,6 +105,9 @@ impl Reloaded {
             );
             let verb = if files.len() == 1 { "has" } else { "have" };
             found.push(format!("{} {verb} changed on {node}.", listed(&names)));
+        }
+        if found.is_empty() && self.has_named_files && failures.is_empty() {
+            found.push("Its files are as the last reload has left them.".to_owned());
         }
         if let Some((test, nodes)) = test {
             found.push(format!("The configuration passes '{test}' on {}.", listed(nodes)));

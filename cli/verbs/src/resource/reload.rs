@@ -8,13 +8,13 @@ use crate::session::Session;
 
 pub(super) fn run(session: &mut Session, id: &str, from: Option<&str>) -> anyhow::Result<()> {
     session.must_not_preview()?;
-    let services = reload::services_of(session, id)?;
+    let services = reload::services_of(session, id, from)?;
     let is_forced = session.force;
 
     let mut results = Vec::new();
     for service in &services {
         let reloaded = reload::reload(session, service, from, is_forced)?;
-        let prefix = if services.len() > 1 { format!("{service}: ") } else { String::new() };
+        let prefix = if services.len() > 1 { format!("{}: ", service.id) } else { String::new() };
         for line in reloaded.lines() {
             progress!(session.json, "{prefix}{line}");
         }

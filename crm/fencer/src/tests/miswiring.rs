@@ -42,6 +42,22 @@ fn the_device_of_a_node_that_goes_down_in_the_drill_of_another_is_not_used() {
 }
 
 #[test]
+fn a_node_that_a_drill_powers_off_is_not_rebooted_for_being_missing() {
+    let mut bench = cluster(BUILT_IN_BMC);
+    bench.run_until(0, works);
+    request(&mut bench, "c", "systole.drill");
+    bench.run_until(bench.now, works);
+    lose_c(&mut bench);
+
+    bench.request_for_missing("c", 0);
+    bench.run_until(bench.now + 20_000, works);
+    let count = |action| {
+        bench.log.iter().filter(|line| line.ends_with(&format!("action={action} ip=c"))).count()
+    };
+    assert_eq!((count("off"), count("on")), (1, 0), "{:?}", bench.log);
+}
+
+#[test]
 fn it_is_used_if_it_reads_that_node_as_off() {
     let reads_off = |_: &str, line: &str| {
         if line.starts_with("action=status ip=c") { Err("off".into()) } else { Ok(String::new()) }

@@ -97,11 +97,16 @@ pub(super) fn of(cluster: &ClusterState, survey: &Survey<'_>) -> Vec<Members> {
     units
 }
 
-/// The start of a server or a container may end long before its first answer.
+/// The start of a unit, a process or a container may end long before its first answer. A stock agent for a known server
+/// waits for that itself.
 fn warm_up(cluster: &ClusterState, survey: &Survey<'_>, at: usize) -> Duration {
     let def = &cluster.view.resources[survey.services[at].placed[0]].def;
-    if !servers::is_ordinary(def) && !matches!(known_agents::of(def).kind, AgentKind::Container(_))
-    {
+    let known = known_agents::of(def);
+    let has_waited = def.class.as_deref() == Some("ocf")
+        && known.kind == AgentKind::Other
+        && !known.services.is_empty();
+    let is_server = servers::is_ordinary(def) || matches!(known.kind, AgentKind::Container(_));
+    if has_waited || !is_server {
         return Duration::ZERO;
     }
     servers::configured_timeout(def, "start").unwrap_or(crm_servers::WARM_UP)

@@ -62,6 +62,7 @@ fn lineage(view: &Overview, ix: usize) -> Vec<String> {
 
 fn instances(cluster: &ClusterState) -> Vec<Instance> {
     let view = &cluster.view;
+    let answers = crate::servers::findings::answers(view);
     let mut instances = Vec::new();
     for (ix, rsc) in primitives(view) {
         let is_bundled =
@@ -92,6 +93,10 @@ fn instances(cluster: &ClusterState) -> Vec<Instance> {
                 is_disabled,
                 monitor_interval: services::monitor_interval(rsc),
                 is_confirmed,
+                ports: answers
+                    .get(&(&*rsc.def.id, *at))
+                    .map(|report| report.ports.clone())
+                    .unwrap_or_default(),
             });
         }
     }

@@ -134,6 +134,18 @@ pub(crate) fn problems(cluster: &ClusterState) -> Vec<Problem> {
         found.push(Problem::new(code, cause, Remedy::repair(text).naming(&logs)).of(id).on(node));
     }
 
+    for ((id, node), report) in answers(view) {
+        if let Answering::NeverPassed(reason) = report.state {
+            let node = &*view.nodes[node].name;
+            let cause =
+                format!("The new check of {id} has never passed on {node}: it fails {reason}");
+            let remedy = Remedy::repair(
+                "Correct the meta-attribute check, or repair the service. Its next start depends on that check",
+            );
+            found.push(Problem::new(Code::AgentProblem, cause, remedy).of(id).on(node));
+        }
+    }
+
     let differences = differences(view).into_iter();
     found.extend(differences.filter(|one| one.is_fault).map(|one| one.problem(view)));
     found

@@ -49,7 +49,9 @@ impl<'a> Answers<'a> {
             Some(Answering::Answers) => Check::Answers,
             Some(Answering::Accepts) => Check::AcceptsConnections,
             Some(Answering::OnlyErrors) => Check::OnlyErrors,
-            Some(Answering::Errs(_) | Answering::Silent(_)) => Check::Failing,
+            Some(Answering::Errs(_) | Answering::Silent(_) | Answering::NeverPassed(_)) => {
+                Check::Failing
+            }
             _ if servers::runs_a_program(&rsc.def) => Check::NotChecked,
             Some(Answering::NotChecked) | None => return None,
         })

@@ -141,6 +141,9 @@ struct Course {
     /// The ring, and the time since the drill began, when the event was caused or noticed.
     ring: u64,
     caused_at_ms: u64,
+    /// The time since the drill began when the agents had done their work.
+    #[serde(default)]
+    recovered_at_ms: u64,
     earlier_fences: Vec<crm_fencer::OperationId>,
 }
 

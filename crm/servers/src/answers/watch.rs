@@ -266,6 +266,13 @@ impl Watch {
         self.fault = None;
     }
 
+    /// Call when a reload has failed its check, so that its undo comes before a restart.
+    pub(super) fn renew_patience(&mut self, now: Instant) {
+        if let Some(fault) = &mut self.fault {
+            fault.since = now;
+        }
+    }
+
     /// Takes the result of an attempt that ran from `began` until `now`.
     pub(super) fn note(&mut self, began: Instant, now: Instant, reactions: Vec<Reaction>) {
         let certificates = reactions.iter().filter_map(|reaction| match reaction {
@@ -296,6 +303,11 @@ impl Watch {
                 self.fault = None;
                 self.excused = Duration::ZERO;
                 self.report.state = state;
+                let working = self
+                    .ports
+                    .iter()
+                    .filter(|(_, best)| matches!(best, Best::Accepted | Best::Answer));
+                self.report.ports = working.map(|(endpoint, _)| endpoint.request.port).collect();
                 self.certificate = certificate;
                 self.report_certificate();
             }
@@ -318,7 +330,11 @@ impl Watch {
         match &self.report.state {
             Answering::Silent(_) if is_silent => {}
             Answering::Errs(_) if !is_silent => {}
+            Answering::NeverPassed(_) => {}
             _ if !self.is_confirmed(now) => {}
+            _ if self.standing == Standing::Untried && self.check().is_some() => {
+                self.report.state = Answering::NeverPassed(reason);
+            }
             _ if is_silent => self.report.state = Answering::Silent(reason),
             _ => self.report.state = Answering::Errs(reason),
         }

@@ -288,12 +288,18 @@ impl Trial {
     fn conflict_with(&self, source: &str) -> Option<(String, Failure)> {
         let offered = &self.named[source];
         for (node, named) in self.named.iter().filter(|(node, _)| *node != source) {
-            let is_older = named.revision.number == 0
-                || named.revision.id == offered.revision.id
-                || offered.revision.replaces(&named.revision);
-            let lost = match is_older {
-                true => Paths::of(named.conflicts_with(&offered.live)),
-                false => Paths::of(differing(&named.live, &offered.live)),
+            let (own, theirs) = (&offered.revision, &named.revision);
+            let lost = if own.id == theirs.id || own.replaces(theirs) {
+                Paths::of(named.conflicts_with(&offered.live))
+            } else if theirs.number == 0 {
+                // The nodes have never agreed on anything, so each file there may be an edit.
+                Paths::of(
+                    differing(&named.live, &offered.live)
+                        .into_iter()
+                        .filter(|path| named.live.contains_key(*path)),
+                )
+            } else {
+                Paths::of(differing(&named.live, &offered.live))
             };
 
             if let Some(paths) = lost {

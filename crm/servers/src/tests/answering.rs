@@ -78,5 +78,5 @@ fn a_new_check_that_has_never_passed_restarts_nothing() {
     world.configure(0);
 
     assert_eq!(seconds_until_failure(&mut world, 300), None);
-    assert!(matches!(world.answering(0), Answering::Silent(_)));
+    assert!(matches!(world.answering(0), Answering::NeverPassed(_)));
 }

@@ -96,6 +96,41 @@ fn edits_on_two_nodes_overwrite_nothing_unless_a_source_is_named() {
 }
 
 #[test]
+fn files_that_differ_when_they_are_named_are_a_conflict() {
+    let mut world = World::new(1, None, false);
+    world.start(1);
+    world.edit(1, FILE, "of b");
+    world.server.settings.files = vec!["/etc/web".to_owned()];
+    for at in ALL {
+        world.hosts[at].live.roots.clone_from(&world.server.settings.files);
+        world.configure(at);
+    }
+    world.run(5);
+
+    world.order(0, None);
+    world.run(10);
+    assert_eq!(first_failure(&world), Some(FailureKind::Conflict));
+    assert_eq!(texts(&world), ["first", "of b", "first"]);
+
+    world.order(0, Some(0));
+    world.run(5);
+    assert_eq!(texts(&world), ["first"; 3]);
+    assert_nothing_is_reported(&world);
+}
+
+#[test]
+fn the_monitor_does_not_fail_for_an_edit_that_is_undone() {
+    let mut world = with_named_files(1);
+    world.edit(0, FILE, HARMFUL);
+    world.order(0, None);
+    for _ in 0..2000 {
+        world.ticks(1);
+        assert_eq!(world.monitor(0).code, crm_executor::code::OK);
+    }
+    assert_eq!(texts(&world), ["first"; 3]);
+}
+
+#[test]
 fn a_node_that_was_away_catches_up_before_it_may_start() {
     let mut world = with_named_files(1);
     world.cut_power(2);

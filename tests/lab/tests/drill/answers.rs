@@ -3,7 +3,7 @@
 use serde_json::Value;
 use tests_lab::{Cluster, Lab};
 
-use super::{drill, page, start_on, steps};
+use super::{DRILL_LIMIT, drill, page, report, start_on, steps};
 
 /// Each node configures it in `/srv/shop.json`. Its page changes with every request.
 const SHOP: &str = r#"
@@ -141,22 +141,22 @@ fn a_standby_that_depends_on_the_active_node_fails_the_hard_drill() {
     let backend = "while :; do python3 -m http.server 7000 --directory /srv; done";
     configure(&cluster, "node2", r#"{"backend": "http://10.77.0.1:7000/"}"#);
 
-    // The backend returns with its host, as an enabled unit would.
-    let has_ended = std::sync::atomic::AtomicBool::new(false);
-    let report = std::thread::scope(|scope| {
-        scope.spawn(|| {
-            while !has_ended.load(std::sync::atomic::Ordering::Relaxed) {
-                if cluster.sh("node1", "mkdir /run/backend").is_ok() {
-                    let _ = cluster.spawn("node1", &["sh", "-c", backend]);
-                }
-                std::thread::sleep(std::time::Duration::from_millis(200));
-            }
-        });
-        let (_, report) = drill(&cluster, "node2", "--hard --node node1");
-        has_ended.store(true, std::sync::atomic::Ordering::Relaxed);
-        report
+    // The backend returns with its host, as an enabled unit would. The drill restarts both nodes.
+    let run_backend = || {
+        if cluster.sh("node1", "mkdir /run/backend").is_ok() {
+            let _ = cluster.spawn("node1", &["sh", "-c", backend]);
+        }
+    };
+    run_backend();
+    cluster.spawn("node2", &["systole", "drill", "--yes", "--hard", "--node", "node1"]).unwrap();
+    cluster.wait_for(DRILL_LIMIT, "the drill has ended", || {
+        run_backend();
+        cluster
+            .sh("node2", "systole --json drill report; true")
+            .is_ok_and(|report| report.contains("verdict"))
     });
 
+    let report = report(&cluster, "node2");
     let failed = steps(&report).iter().find(|step| step["verdict"] == "failed").unwrap();
     assert_eq!(failed["kind"], "power-off");
     assert!(failed["reason"].as_str().unwrap().contains("502"), "{failed}");

@@ -12,13 +12,13 @@ fn a_target_is_compared_with_forecasts_previews_drills_and_incidents() {
     let cluster = start("drill-target", 2);
     let says = |words: &str| cluster.sh("node2", &format!("systole {words} 2>&1; true")).unwrap();
 
-    cluster.must("node1", "resource meta www recovery-target=30s");
+    cluster.must("node1", "resource meta www recovery-target=60s");
     let check = says("check");
     assert!(check.contains("if node1 loses all power, it stays down"), "{check}");
     assert!(!check.contains("if node1 is switched off"), "{check}");
 
-    let preview = says("stonith update fence-node1 pcmk_delay_base=60 --dry-run");
-    assert!(preview.contains("www would miss its recovery-target of 30.0 s"), "{preview}");
+    let preview = says("stonith update fence-node1 pcmk_delay_base=90 --dry-run");
+    assert!(preview.contains("www would miss its recovery-target of 60.0 s"), "{preview}");
     assert!(preview.contains("the largest part is the fence"), "{preview}");
     assert_eq!(drill(&cluster, "node2", "").0, "0");
 

@@ -28,6 +28,8 @@ pub(super) struct Round {
     /// How long the clients wait for their first success, if that is longer than usual.
     #[serde(default)]
     patience_s: u64,
+    #[serde(default)]
+    is_shortened: bool,
 }
 
 /// What the clients compare their answers with.
@@ -48,7 +50,7 @@ impl Round {
     }
 
     pub(super) fn continuous(id: String, clients: BTreeMap<usize, String>, limit_s: u64) -> Round {
-        Round { id, clients, limit_s, grace_s: None, patience_s: 0 }
+        Round { id, clients, limit_s, grace_s: None, patience_s: 0, is_shortened: false }
     }
 
     pub(super) fn with_patience(self, patience_s: u64) -> Round {
@@ -63,6 +65,15 @@ impl Round {
     /// Lets the clients end. Returns how long their results may take.
     pub(super) fn finish(&mut self, grace_s: u64) -> u64 {
         *self.grace_s.get_or_insert(grace_s) + MARGIN_S
+    }
+
+    /// Lets the clients end this long after the finish. Returns whether that is sooner than before.
+    pub(super) fn shorten(&mut self, grace_s: u64) -> bool {
+        let is_sooner = !self.is_shortened && self.grace_s.is_some_and(|known| grace_s < known);
+        if is_sooner {
+            (self.grace_s, self.is_shortened) = (Some(grace_s), true);
+        }
+        is_sooner
     }
 
     fn nodes(&self) -> BTreeSet<&String> {
@@ -88,7 +99,10 @@ impl Round {
 
             if let Some(grace_s) = self.grace_s {
                 let grace = (parameter::GRACE, grace_s.to_string());
-                tasks.push(self.control(node, drill_client::FINISH, grace));
+                let finish = self.control(node, drill_client::FINISH, grace);
+                // A node runs each key once.
+                let key = if self.is_shortened { self.key("shorten") } else { finish.key.clone() };
+                tasks.push(Task { key, ..finish });
             }
         }
         tasks

@@ -1,8 +1,10 @@
 //! The way forward: one step after another, until the plan is done or something unexpected happens.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use cib_model::crash_loop::PROBATION;
+use cib_model::drill_client::{LASTING, STEADY};
 use cib_model::moves;
 use common_text::command;
 use crm_api::Request;
@@ -57,7 +59,7 @@ impl<S: Switch> Drill<S> {
             Phase::StartingClients => self.cause(seen, &course.event),
             Phase::Noticing => self.await_notice(seen, &course),
             Phase::Recovering => self.await_recovery(seen, age, &course),
-            Phase::Measuring => self.await_measurements(seen, age, &course),
+            Phase::Measuring => self.await_measurements(seen, &course),
             _ => self.await_redundancy(seen, age, &course),
         }
     }
@@ -343,6 +345,7 @@ impl<S: Switch> Drill<S> {
             expectation,
             ring: 0,
             caused_at_ms: 0,
+            recovered_at_ms: 0,
             earlier_fences: Vec::new(),
         });
         self.cleanups.clear();
@@ -369,6 +372,7 @@ impl<S: Switch> Drill<S> {
             expectation,
             ring: seen.facts.ring,
             caused_at_ms: self.report.took_ms,
+            recovered_at_ms: 0,
             earlier_fences: seen.facts.fences.iter().map(|fence| fence.id.clone()).collect(),
         });
 
@@ -561,6 +565,9 @@ impl<S: Switch> Drill<S> {
         if let Some(round) = &mut self.round {
             round.finish(grace_s);
         }
+        if let Some(course) = &mut self.course {
+            course.recovered_at_ms = self.report.took_ms;
+        }
         self.phase = Phase::Measuring;
         Action::new("The agents report that all services run").into()
     }
@@ -568,18 +575,25 @@ impl<S: Switch> Drill<S> {
     fn await_measurements(
         &mut self,
         seen: &Observation<'_>,
-        age: Age,
         course: &Course,
     ) -> Result<Step, Failure> {
         self.ensure_clients_run(seen)?;
 
-        if course.awaits_monitor(seen, age.elapsed) {
+        let elapsed =
+            Duration::from_millis(self.report.took_ms.saturating_sub(course.recovered_at_ms));
+        if course.awaits_monitor(seen, elapsed) {
             let limit = PROBATION + MONITOR_INTERVAL_MAX + 2 * MONITOR_MARGIN;
             return Ok(Step::wait(limit.as_secs(), "no monitor has run"));
         }
+        let has_started = elapsed >= LASTING && self.do_awaited_ports_answer(seen);
         if let Some(round) = &mut self.round
             && !round.has_ended(seen)
         {
+            if has_started && round.shorten((elapsed + 2 * STEADY).as_secs()) {
+                return Ok(
+                    Action::new("The service answers its own node, but not its clients").into()
+                );
+            }
             return Ok(Step::wait(round.finish(0), "the clients did not report"));
         }
 

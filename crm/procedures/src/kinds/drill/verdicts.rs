@@ -87,6 +87,25 @@ impl<S: Switch> Drill<S> {
         }
     }
 
+    /// Whether each client that is still waiting uses a port on which its server answers its own node. No slow start
+    /// explains that.
+    pub(super) fn do_awaited_ports_answer(&self, seen: &Observation<'_>) -> bool {
+        let Some(round) = &self.round else { return false };
+        let ended = round.findings(seen);
+
+        let answers = |slot: &usize| {
+            let probe = &self.plan.probes[*slot];
+            let unit = probe.service.as_deref().and_then(|name| self.plan.unit(name));
+            let (Method::Port { port, .. }, Some(node)) =
+                (&probe.method, unit.and_then(|unit| unit.node(seen)))
+            else {
+                return false;
+            };
+            seen.instances.iter().any(|one| one.node == node && one.ports.contains(port))
+        };
+        round.clients.keys().filter(|slot| !ended.contains_key(slot)).all(answers)
+    }
+
     /// Call before the node of a step is switched on again.
     pub(super) fn note_early_return(&mut self, seen: &Observation<'_>, course: &Course) {
         if let Event::PowerOff { node } = &course.event
@@ -134,7 +153,9 @@ impl<S: Switch> Drill<S> {
                     format!("they do not arrive, so check the firewall of {host}")
                 }
                 Some(Trouble::Refused) => {
-                    format!("see its log on {host}, and on which addresses it listens there")
+                    format!(
+                        "see its log on {host}, and on which addresses and ports it listens there"
+                    )
                 }
                 Some(Trouble::Failing) => {
                     format!("see its log on {host}, and compare its files and backends")
