@@ -148,11 +148,6 @@ impl Protocol {
         }
     }
 
-    /// Whether a server takes many such requests a second without harm.
-    pub fn is_stateless(self) -> bool {
-        matches!(self, Protocol::Http | Protocol::Https | Protocol::Dns)
-    }
-
     pub fn is_udp(self) -> bool {
         matches!(self, Protocol::Dns | Protocol::Datagram)
     }

@@ -41,7 +41,7 @@ pub(crate) enum Output {
     Release(RunId, Outcome),
     /// Run the monitors of the resource with this name in the executor.
     Monitor(String),
-    /// The cluster has started this server.
+    /// The cluster has started this server, and it has passed its declared check.
     Started(String),
     /// The end of [`Answers::verify`]: whether a client was served, or else that no check can tell.
     Verified(Result<bool, String>),
@@ -65,6 +65,8 @@ struct HeldStart {
     run: RunId,
     outcome: Outcome,
     until: Instant,
+    /// Its named files have edits that the other nodes lack, so it may well work there.
+    has_edits: bool,
 }
 
 /// The question whether a server serves after a reload.
@@ -156,6 +158,7 @@ impl Answers {
         now: Instant,
         run: RunId,
         outcome: Outcome,
+        has_edits: impl Fn(&str) -> bool,
     ) -> Option<Outcome> {
         let Some((operation, began)) = self.operations.remove(&run) else { return Some(outcome) };
         let id = base_name(&operation.resource);
@@ -176,13 +179,14 @@ impl Answers {
         let watch = &mut running.watch;
 
         if is_start {
-            self.outputs.push_back(Output::Started(id.to_owned()));
             watch.start_timeout = Duration::from_millis(operation.timeout_ms);
             if watch.check().is_some() {
                 let until = began + watch.start_timeout.saturating_sub(START_MARGIN);
-                running.held_start = Some(HeldStart { run, outcome, until });
+                running.held_start =
+                    Some(HeldStart { run, outcome, until, has_edits: has_edits(id) });
                 return None;
             }
+            self.outputs.push_back(Output::Started(id.to_owned()));
         } else if operation.interval_ms > 0 {
             watch.monitor_interval = Some(Duration::from_millis(operation.interval_ms));
             // A failed reload is undone, which is gentler than a restart.
@@ -201,6 +205,12 @@ impl Answers {
     pub(crate) fn release(&mut self, run: RunId) -> Option<Outcome> {
         let mut all = self.running.values_mut();
         all.find_map(|one| one.held_start.take_if(|held| held.run == run)).map(|held| held.outcome)
+    }
+
+    /// Ends a start that is held back, because a reload would have to wait for it.
+    pub(crate) fn release_start(&mut self, id: &str) -> Option<(RunId, Outcome)> {
+        let held = self.running.get_mut(id)?.held_start.take()?;
+        Some((held.run, held.outcome))
     }
 
     fn begin_watch(&mut self, now: Instant, since: Instant, instance: &str) {
@@ -342,6 +352,7 @@ impl Answers {
         if failure.is_none() {
             if let Some(held) = running.held_start.take() {
                 self.outputs.push_back(Output::Release(held.run, held.outcome));
+                self.outputs.push_back(Output::Started(id.to_owned()));
             }
             if counts {
                 self.end_verification(Ok(is_served));
@@ -400,7 +411,7 @@ impl Answers {
         }
     }
 
-    /// Only silence fails a start. An error may be that of a backend, and must not ban the server from every node.
+    /// An error fails only a start with edited files. It may be that of a backend, and must not ban the server from every node.
     fn end_overdue_starts(&mut self, now: Instant) {
         for running in self.running.values_mut() {
             let Some(held) = running.held_start.take_if(|held| held.until <= now) else {
@@ -414,7 +425,7 @@ impl Answers {
             let has_had_its_time =
                 watch.warm_up_ends().is_some_and(|end| end <= held.until + START_MARGIN);
             let outcome = match watch.last_failure() {
-                Some((true, reason)) if has_had_its_time => {
+                Some((is_silent, reason)) if has_had_its_time && (is_silent || held.has_edits) => {
                     let seconds = watch.warm_up().as_secs();
                     let reason = format!("{seconds} s after its start, it still fails {reason}");
                     Outcome::broken(Status::Done, code::ERROR, reason)

@@ -231,6 +231,12 @@ impl Files {
         lacks_inventories || is_catching_up
     }
 
+    /// Whether the named files of a server differed from their revision at the last scan.
+    pub(crate) fn has_edits(&self, id: &str) -> bool {
+        let named = self.own.get(id).and_then(|own| own.named.as_ref()?.as_ref().ok());
+        named.is_some_and(|named| !named.edited.is_empty())
+    }
+
     fn view_of(&self, id: &str) -> Option<Inventories<'_>> {
         static NONE: BTreeMap<String, Inventory> = BTreeMap::new();
         Some(Inventories {

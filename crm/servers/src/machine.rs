@@ -214,7 +214,8 @@ impl Servers {
         run: RunId,
         outcome: Outcome,
     ) -> Option<Outcome> {
-        let outcome = self.answers.operation_ended(now, run, outcome);
+        let outcome =
+            self.answers.operation_ended(now, run, outcome, |id| self.files.has_edits(id));
         self.handle_timeout(now);
         outcome
     }
@@ -289,6 +290,8 @@ impl Servers {
                         has_ended_task = true;
                         continue;
                     };
+                    let held = self.answers.release_start(&server.id);
+                    self.effects.extend(held.map(|(run, outcome)| Effect::Release(run, outcome)));
                     self.reloading = Some(operation.resource.clone());
                     Effect::Reload(operation)
                 }

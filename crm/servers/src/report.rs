@@ -56,6 +56,9 @@ pub struct FilesReport {
     pub lacks: BTreeMap<String, Paths>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub named: Option<NamedFault>,
+    /// The named paths that no member has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missing: Option<Paths>,
 }
 
 /// Why the named files of a node are not those of the others.

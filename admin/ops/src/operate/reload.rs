@@ -23,6 +23,8 @@ pub struct Reloaded {
     pub id: String,
     pub report: Report,
     has_named_files: bool,
+    /// The nodes that may run it, but are not members.
+    absent: Vec<String>,
     may_restart: bool,
 }
 
@@ -81,11 +83,19 @@ pub fn reload(
     let may_restart =
         is_forced || cluster.check_change(&stop)?.is_none_or(|verdict| !verdict.has_objections);
 
+    let nodes = cluster.info()?.nodes.into_iter();
+    let absent = nodes.filter(|(_, name, is_member)| !is_member && server.nodes.contains(name));
+    let absent = Vec::from_iter(absent.map(|(_, name, _)| name));
+
     let order = Order { resource: id.to_owned(), from: from.map(str::to_owned), may_restart };
     match cluster.ask(Request::ReloadService(order))? {
-        Response::ServiceReloaded(report) => {
-            Ok(Reloaded { id: id.to_owned(), report: *report, has_named_files, may_restart })
-        }
+        Response::ServiceReloaded(report) => Ok(Reloaded {
+            id: id.to_owned(),
+            report: *report,
+            has_named_files,
+            absent,
+            may_restart,
+        }),
         other => bail!("unexpected response from the daemon: {other:?}"),
     }
 }
@@ -126,6 +136,13 @@ impl Reloaded {
 
         let mut lines = vec![found.join(" "), done.join(" ")];
         lines.retain(|line| !line.is_empty());
+        if source.is_some() && failures.is_empty() {
+            lines.extend(
+                self.absent
+                    .iter()
+                    .map(|node| format!("{node} is offline, and gets the files when it returns.")),
+            );
+        }
         for (node, directory) in saved {
             lines.push(format!("The replaced files of {node} are saved there in {directory}."));
         }
@@ -151,7 +168,7 @@ impl Reloaded {
 
         let mut lines = vec![format!("{} was not reloaded{}", self.id, describe(node, first))];
         lines.extend(later.iter().map(|(node, one)| format!("also{}", describe(node, one))));
-        lines.extend(self.remedy(node, first.kind));
+        lines.extend(self.remedy(first.kind));
 
         let text = lines.join("\n");
         Some(match first.kind {
@@ -160,12 +177,12 @@ impl Reloaded {
         })
     }
 
-    fn remedy(&self, node: &str, kind: FailureKind) -> Option<String> {
+    fn remedy(&self, kind: FailureKind) -> Option<String> {
         let id = &self.id;
         match kind {
             FailureKind::Conflict => Some(format!(
-                "nothing was overwritten; merge the edits on one node, and name it, as in {}",
-                command!("systole resource reload {} --from {}", id, node)
+                "nothing was overwritten; name the node whose files are right, as in {}",
+                command!("systole resource reload {} --from NODE", id)
             )),
             FailureKind::CannotReload if !self.may_restart => {
                 Some("a restart is not allowed now; use --force to restart it anyway".to_owned())

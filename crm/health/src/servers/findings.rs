@@ -158,6 +158,15 @@ pub(crate) fn risks(cluster: &ClusterState) -> Vec<Problem> {
     let mut found =
         Vec::from_iter(differences.filter(|one| !one.is_fault).map(|one| one.problem(view)));
 
+    let files = reports::<FilesReport>(view, FILES_PREFIX).into_iter();
+    for (id, paths) in
+        BTreeMap::from_iter(files.filter_map(|((id, _), own)| Some((id, own.missing?))))
+    {
+        let cause = format!("{id} names {paths} in its files, which no node has");
+        let remedy = Remedy::repair("Correct the meta-attribute files");
+        found.push(Problem::new(Code::SettingDoubtful, cause, remedy).of(id));
+    }
+
     for ((id, node), _) in answers(view).into_iter().filter(|(_, own)| own.is_replaced) {
         let node = &*view.nodes[node].name;
         let cause =
@@ -263,7 +272,11 @@ fn differences(view: &Overview) -> Vec<Difference<'_>> {
                 NamedFault::Behind { of, .. } => Some(of.as_str()),
                 _ => None,
             };
-            let active = service.nodes.first().map_or(here, |at| &*view.nodes[*at].name);
+            let active = service
+                .nodes
+                .get(node)
+                .or(service.nodes.first())
+                .map_or(here, |at| &*view.nodes[*at].name);
             let is_fault = !matches!(fault, NamedFault::Edited(_));
             add(*node, other, describe(id, here, active, fault), is_fault);
         }
@@ -301,7 +314,16 @@ fn describe(id: &str, here: &str, active: &str, fault: &NamedFault) -> (String, 
                 "{id}: {paths} {} changed on {here} since the last reload",
                 paths.verb("has", "have")
             ),
-            Remedy::run("To test, copy and apply the change, run", reload.into()),
+            if here == active {
+                Remedy::run("To test, copy and apply the change, run", reload.into())
+            } else {
+                let [discard, apply] = [active, here]
+                    .map(|node| command!("systole resource reload {} --from {}", id, node));
+                let text = format!(
+                    "To get the files of {active} back, run {discard}. If the change is meant for all nodes, run {apply}"
+                );
+                Remedy::repair(text).naming(&discard)
+            },
         ),
         NamedFault::Conflict { paths, with } => {
             (format!("{id}: {here} has edits of {paths}, and {with} has other ones"), choose())
@@ -314,7 +336,10 @@ fn describe(id: &str, here: &str, active: &str, fault: &NamedFault) -> (String, 
             format!(
                 "{id}: the change of {paths} on {here} has not reached the other nodes, because {reason}"
             ),
-            Remedy::after_repair("Repair that, and run", reload.into()),
+            Remedy::after_repair(
+                &format!("The daemon's log on {here} has the details. Repair that, and run"),
+                reload.into(),
+            ),
         ),
         NamedFault::Behind { of, reason } => (
             format!("{id}: {here} lacks the newer files of {of}, because {reason}"),

@@ -4,7 +4,7 @@
 //! it names is the stored one, so storing the next revision is the commit. A scan applies a journal that a crash has
 //! left, and no server starts before its first scan.
 //!
-//! Invariant: a file whose content is in no revision that the nodes have agreed on is saved before it is replaced.
+//! Invariant: a file is saved before another node's replaces it, and so is an edit before it is reverted.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -174,11 +174,9 @@ impl ServerFiles<'_> {
         }
         named::ensure_writable(offered).map_err(other)?;
 
+        // What all nodes have had is not worth a mention.
         let is_agreed = !overwrites_edits && own.revision.number > 0;
-        let saved = match is_agreed {
-            true => None,
-            false => self.save(&live, &[&offered_digests]).map_err(other)?,
-        };
+        let saved = self.save(&live, &[&offered_digests]).map_err(other)?.filter(|_| !is_agreed);
         let journal = Record { offered: offered_digests, ..Record::new(own.revision, &live) };
         self.keep(JOURNAL, &journal).map_err(other)?;
         named::write(&live, offered).map_err(other)?;

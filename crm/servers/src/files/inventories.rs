@@ -83,7 +83,15 @@ impl<'a> Inventories<'a> {
                 lacks.extend(Paths::of(missing).map(|paths| (node.clone(), paths)));
             }
         }
-        FilesReport { lacks, named: self.named_fault(failure) }
+        FilesReport { lacks, named: self.named_fault(failure), missing: self.missing_roots() }
+    }
+
+    fn missing_roots(&self) -> Option<Paths> {
+        let own = self.own_named()?;
+        let all = Vec::from_iter(self.named_of_members().map(|(_, named)| named).chain([own]));
+        Paths::of(
+            own.roots.iter().filter(|root| all.iter().all(|named| !named.live.contains_key(*root))),
+        )
     }
 
     fn named_fault(&self, failure: Option<&str>) -> Option<NamedFault> {

@@ -10,7 +10,8 @@
 //!
 //! Invariants:
 //! - no node stores a revision unless it has passed the test on all nodes, and the check on those that run the server;
-//! - no edit is overwritten, unless the order names a source. Only an order reverts the edits that it has tried.
+//! - no edit is overwritten, and none on a standby is applied, unless the order names a source.
+//!   Only an order reverts the edits that it has tried.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -267,11 +268,14 @@ impl Trial {
             }
             Cause::Adoption => return Ok(self.is_adoptable(origin).then(|| origin.clone())),
             Cause::Applied => Vec::from_iter(self.named.keys().filter(|node| *node == origin)),
-            Cause::Order { .. } => Vec::from_iter(self.named.keys()),
+            // What has changed on a standby may be an accident, such as a purged package.
+            Cause::Order { .. } => Vec::from_iter(&self.running),
         };
 
         let mut edited = Vec::from_iter(candidates.into_iter().filter(is_edited));
-        if edited.is_empty() && !is_in_step && self.cause != Cause::Applied {
+        let has_differences =
+            !is_in_step || self.named.values().any(|named| !named.edited.is_empty());
+        if edited.is_empty() && has_differences && self.cause != Cause::Applied {
             edited.extend(self.running.first());
         }
         match edited.iter().find(|node| self.conflict_with(node).is_none()) {

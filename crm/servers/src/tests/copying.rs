@@ -131,6 +131,46 @@ fn the_monitor_does_not_fail_for_an_edit_that_is_undone() {
 }
 
 #[test]
+fn a_start_with_a_harmful_edit_fails_and_never_reaches_the_others() {
+    let mut world = with_named_files(1);
+    world.cut_power(0);
+    world.edit(0, FILE, HARMFUL);
+    world.boot(0);
+    world.run(15);
+
+    world.start(0);
+    for _ in 0..101 {
+        world.run(1);
+        assert_eq!(texts(&world), [HARMFUL, "first", "first"]);
+    }
+    assert_eq!(world.hosts[0].start.as_ref().unwrap().code, crm_executor::code::ERROR);
+}
+
+#[test]
+fn a_change_on_a_standby_is_applied_only_if_the_order_names_it() {
+    let mut world = with_named_files(1);
+    world.hosts[1].live.entries.remove(FILE);
+    world.order(0, None);
+    world.run(10);
+    assert_eq!(first_failure(&world), Some(FailureKind::Conflict));
+    assert_eq!(texts(&world), ["first", "", "first"]);
+
+    world.order(0, Some(0));
+    world.run(10);
+    assert_eq!(texts(&world), ["first"; 3]);
+}
+
+#[test]
+fn a_path_that_no_node_has_is_reported() {
+    let mut world = with_named_files(1);
+    for at in ALL {
+        world.hosts[at].live.entries.clear();
+    }
+    world.run(35);
+    assert_eq!(world.files_report(0).missing.unwrap().first, ["/etc/web"]);
+}
+
+#[test]
 fn a_node_that_was_away_catches_up_before_it_may_start() {
     let mut world = with_named_files(1);
     world.cut_power(2);

@@ -102,6 +102,7 @@ impl World {
 
         for at in 0..NODES.len() {
             world.hosts[at].live.roots.clone_from(&world.server.settings.files);
+            world.edit(at, "/etc/web", "");
             world.edit(at, FILE, "first");
             world.boot(at);
         }

@@ -1,7 +1,7 @@
 //! The clients that use a port, with the request of the service's check, or only look for an address.
 //!
 //! Servers punish a client that connects and leaves without a login: MariaDB blocks its host after 100 times, and sshd or
-//! fail2ban lock it out. So only HTTP and DNS get ten real requests a second. Any other server sees one at the beginning,
+//! fail2ban lock it out. So only HTTP gets ten real requests a second, and UDP a few. Any other server sees one at the beginning,
 //! one after each interruption, and one at the end. The other requests only [`knock`].
 
 use std::io::{self, ErrorKind, Read};
@@ -31,6 +31,8 @@ const HANG_UP_TIME: Duration = Duration::from_millis(50);
 const TRY_TIME: Duration = Duration::from_millis(1500);
 /// The kernel rejects only one datagram a second with a message, so a faster client would miss a closed port.
 const DATAGRAM_TIME: Duration = Duration::from_millis(1100);
+/// BIND answers three queries for its version a second, and drops the rest.
+const QUERY_TIME: Duration = Duration::from_millis(400);
 /// The further visits before a drill, which show what changes by itself, and the pause before each.
 const SAMPLES: usize = 3;
 const SAMPLE_PAUSE: Duration = Duration::from_millis(100);
@@ -129,7 +131,7 @@ impl PortClient {
 
     pub(super) fn pace(&self) -> Pace {
         match self.request.as_ref().map(|request| request.protocol) {
-            Some(Protocol::Datagram) => Pace { in_flight_max: 1, counts_stalls: false },
+            Some(protocol) if protocol.is_udp() => Pace { in_flight_max: 1, counts_stalls: false },
             _ => Pace { in_flight_max: 40, counts_stalls: true },
         }
     }
@@ -150,7 +152,7 @@ impl PortClient {
             self.request.as_ref().filter(|_| self.baseline.is_none() && !self.is_first_usual)?;
         let mut usual = self.first.get()?.clone();
 
-        if request.protocol.is_stateless() || request.protocol == Protocol::Redis {
+        if matches!(request.protocol, Protocol::Http | Protocol::Https | Protocol::Redis) {
             let host = self.hosts[self.next_host.load(Ordering::Relaxed) % self.hosts.len()];
             for _ in 0..SAMPLES {
                 thread::sleep(SAMPLE_PAUSE);
@@ -200,15 +202,17 @@ impl PortClient {
         };
 
         match request.protocol {
-            Protocol::Datagram => {
+            Protocol::Datagram | Protocol::Dns => {
+                let period =
+                    if request.protocol == Protocol::Dns { QUERY_TIME } else { DATAGRAM_TIME };
                 let began = Instant::now();
                 let result = self.visit(request, host);
                 if self.is_first_usual || result.is_err() {
-                    thread::sleep(DATAGRAM_TIME.saturating_sub(began.elapsed()));
+                    thread::sleep(period.saturating_sub(began.elapsed()));
                 }
                 result
             }
-            protocol if protocol.is_stateless() => self.visit(request, host),
+            Protocol::Http | Protocol::Https => self.visit(request, host),
             _ => self.knock_or_visit(request, host),
         }
     }
@@ -272,6 +276,7 @@ impl PortClient {
         let address = SocketAddr::new(host, request.port);
         let limits = match request.protocol {
             Protocol::Datagram => Limits { answer: DATAGRAM_TIME, ..LIMITS },
+            Protocol::Dns => Limits { answer: LIMITS.connect, ..LIMITS },
             _ => LIMITS,
         };
 

@@ -1,5 +1,7 @@
 //! The settings `check` and `files`, with nginx. Its sites and their certificate are in a directory that outlasts a boot.
 
+use std::time::Duration;
+
 use super::{ADDRESS, Site, USER, lab};
 
 const SITE: &str = "/etc/shop/site.conf";
@@ -77,6 +79,14 @@ fn a_reload_copies_good_files_and_undoes_bad_ones() {
 
     site.wait_told("node1", "health", "Healthy");
     site.assert_no_failures("node1");
+
+    // Without the setting, the files are compared again.
+    site.must("node1", "resource meta web files=");
+    site.stays(Duration::from_secs(2), "nothing is reported", || {
+        !site.says("node1", "check").contains(SITE)
+    });
+    write_site(site, "node1", "200 unnamed");
+    site.wait_told("node1", "check", &format!("{SITE} has changed on node1"));
 }
 
 #[test]
