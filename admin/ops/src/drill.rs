@@ -281,6 +281,7 @@ impl Preview {
                     step.is_minimum = expected.is_minimum;
                     step.also_interrupts = plan.bystanders(event, &expected);
                     duration_ms += expected.downtime_ms + STEP_OVERHEAD_MS;
+                    duration_ms += foresight::stay(seen, &expected).as_secs() * 1000;
                     for node in expected.lost {
                         duration_ms += boot_ms(seen, &node);
                         if !restarts.contains(&node) {

@@ -5,6 +5,7 @@
 //! 1. [`WATCH`] for each client. It makes requests until the round ends, and prints a [`Measurement`].
 //! 2. [`BEGIN`] of [`AGENT`], at the same time. It returns once each client has been served.
 //! 3. [`FINISH`] of [`AGENT`], when the cluster has done its work. Each client then ends as soon as it is served steadily.
+//!    While the service still has to show that it keeps running, this call holds the clients, and another one follows.
 
 use std::time::Duration;
 
@@ -28,6 +29,8 @@ pub mod parameter {
     pub const LIMIT: &str = "drill_limit";
     /// For `finish`: the seconds that the clients may still need to be served.
     pub const GRACE: &str = "drill_grace";
+    /// For `finish`: set if a client that is served must go on.
+    pub const HOLD: &str = "drill_hold";
     /// A comma-separated list of addresses, of which one has to answer.
     pub const HOSTS: &str = "drill_hosts";
     pub const PORT: &str = "drill_port";
@@ -37,6 +40,8 @@ pub mod parameter {
     pub const REQUEST: &str = "drill_request";
     /// The [`Baseline::impression`](super::Baseline) with which each answer is compared.
     pub const BASELINE: &str = "drill_baseline";
+    /// Set if the service is to end on the node of that baseline. Another page there has changed by itself.
+    pub const AT_HOME: &str = "drill_at_home";
     /// The names of the nodes, separated by spaces. An answer may differ in those.
     pub const NODES: &str = "drill_nodes";
     /// The seconds that a client may wait for its first success, if that is more than [`FIRST_SUCCESS`](super::FIRST_SUCCESS).
@@ -152,6 +157,8 @@ pub struct Tally {
     error: Option<String>,
     /// When the cluster had done its work.
     finished_at: Option<Duration>,
+    /// When the time of service began that was the first steady one.
+    steady_since: Option<Duration>,
     measurement: Measurement,
 }
 
@@ -175,6 +182,9 @@ impl Tally {
 
         self.last_success = now;
         self.measurement.successes += 1;
+        if self.is_steady() {
+            self.steady_since.get_or_insert(self.served_since);
+        }
     }
 
     /// Requests overlap. The failure of one that `began` before the last success says nothing new.
@@ -199,7 +209,13 @@ impl Tally {
 
     /// Whether it has been served without an interruption for long enough since the cluster has done its work.
     pub fn is_steady(&self) -> bool {
-        self.finished_at.is_some_and(|at| self.last_success >= at.max(self.served_since) + STEADY)
+        let since = self.finished_at.map(|at| at.max(self.served_since));
+        !self.is_failing() && since.is_some_and(|since| self.last_success >= since + STEADY)
+    }
+
+    /// Whether its latest request has failed.
+    pub fn is_failing(&self) -> bool {
+        self.error.is_some()
     }
 
     pub fn last_error(&self) -> String {
@@ -213,7 +229,9 @@ impl Tally {
             self.add_outage(now);
         }
 
-        let lag = self.finished_at.map(|at| self.served_since.saturating_sub(at));
+        let lag = self
+            .finished_at
+            .map(|at| self.steady_since.unwrap_or(self.served_since).saturating_sub(at));
         self.measurement.waited_ms = millis(self.first_success.unwrap_or(now));
         self.measurement.lag_ms = millis(lag.unwrap_or_default());
         self.measurement
@@ -296,6 +314,7 @@ mod tests {
     fn the_lag_counts_from_the_end_of_the_work_of_the_cluster() {
         assert_eq!(measured("+xxFxxxx++").lag_ms, 500);
         assert_eq!(measured("+xx++F++").lag_ms, 0);
+        assert_eq!(measured(&format!("+xxFxxxx{}xx+", "+".repeat(30))).lag_ms, 500);
     }
 
     #[test]
@@ -303,6 +322,7 @@ mod tests {
         let is_steady = |script: String| tally_of(true, &script).0.is_steady();
         assert!(!is_steady("+".repeat(50)));
         assert!(is_steady(format!("+F{}", "+".repeat(20))));
+        assert!(!is_steady(format!("+F{}x", "+".repeat(20))));
         assert!(!is_steady(format!("+F+++x{}", "+".repeat(20))));
     }
 }

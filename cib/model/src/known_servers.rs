@@ -207,7 +207,14 @@ impl KnownServer {
         if words.iter().any(diverges) {
             return None;
         }
-        self.test_of_files(&self.files_in(words))
+
+        // Only a wrapper adds the distribution's arguments.
+        let files = self.files_in(words);
+        let mut test = self.test_of_files(&files)?;
+        if files.is_empty() && started_by(words).is_some() {
+            test.arguments.truncate(self.arguments.len());
+        }
+        Some(test)
     }
 
     /// The test of these files, or else of the distribution's.
@@ -247,6 +254,7 @@ mod tests {
     #[test]
     fn a_test_reads_the_files_of_the_server_or_is_not_run() {
         assert_eq!(arguments("/usr/sbin/haproxy -Ws -f /a -f /b").unwrap(), "-c -f /a -f /b");
+        assert_eq!(arguments("/usr/sbin/dnsmasq -k").unwrap(), "--test");
         assert_eq!(arguments("/usr/sbin/nginx").unwrap(), "-t -q");
         for line in [
             "/usr/sbin/nginx -c nginx.conf",

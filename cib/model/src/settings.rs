@@ -92,7 +92,7 @@ pub const META: &[OptionDef] = &[
     ),
     option("recovery-target", "", Check::Duration).without_default().about(
         Part::Controller,
-        "Longest acceptable downtime after a single failure, with which forecasts, drills and incidents are compared",
+        "Longest acceptable downtime after a single failure, with which forecasts, drills and incidents are compared; 0 for none",
     ),
     option("container-attribute-target", "", Check::OneOf(&["host", "container"])).without_default().about(
         Part::Scheduler,

@@ -9,20 +9,20 @@ mod units;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cib_model::known_agents::{self, AgentKind};
 use crm_api::inquiry::Listener;
 use crm_procedures::edit;
 use crm_procedures::kinds::drill::{
     Event, Method, Obstacle, PROBES_MAX, Plan, Probe, STEPS_MAX, Unit, foresight,
 };
 use crm_procedures::kinds::fence_drill::{DrillResult, WATCHDOG_ATTRIBUTE};
-use crm_scheduler::overview::{NodeSort, RscView};
+use crm_scheduler::overview::NodeSort;
 
 use self::exemptions::Exemptions;
 use self::units::Members;
 use crate::failover::{Candidate, Survey};
 use crate::forecast::{self, Kind, expectation};
 use crate::names::joined;
+use crate::servers::has_main_process;
 use crate::state::ClusterState;
 
 /// What the user has asked for.
@@ -154,7 +154,14 @@ pub fn plan(
     planner.plan.units = all.iter().map(|members| members.unit.clone()).collect();
     planner.plan.timeout_s = scope.timeout_s;
 
-    let bystanders = if scope.service.is_some() { planner.bystanders() } else { BTreeSet::new() };
+    let mut bystanders =
+        if scope.service.is_some() { planner.bystanders() } else { BTreeSet::new() };
+    for event in &planner.plan.events {
+        // The return to a node that has failed also moves services that the user has not named.
+        if let Event::Move { service, .. } = event {
+            bystanders.insert(service.clone());
+        }
+    }
     let is_new = |members: &&Members| tested.iter().all(|own| own.unit != members.unit);
     let others = Vec::from_iter(
         all.iter().filter(is_new).filter(|members| bystanders.contains(&members.unit.name)),
@@ -292,6 +299,12 @@ impl Planner<'_> {
         targets.retain(|node| self.is_in_scope(node) || self.is_in_scope(home));
         if !targets.is_empty() {
             targets.push(home.clone());
+        }
+        if let Some(target_ms) = members.unit.target_ms {
+            let target = common_text::format::duration(target_ms);
+            self.plan.remarks.push(format!(
+                "{name} has a recovery-target of {target}, which no step may exceed."
+            ));
         }
         if members.unit.switches.is_some() && !targets.is_empty() {
             self.plan.remarks.push(format!("Each switchover of {name} ends its sessions, and aborts a long transaction that is open."));
@@ -483,19 +496,5 @@ impl Planner<'_> {
             let remark = "The clients are nodes. If a firewall treats those differently, add a --probe that asks from another host.";
             self.plan.untested.push(remark.to_owned());
         }
-    }
-}
-
-/// Whether the daemon watches a process of this resource; `None` if it may have one that the daemon does not know.
-fn has_main_process(rsc: &RscView) -> Option<bool> {
-    let agent = rsc.def.agent.as_deref().unwrap_or_default();
-    if rsc.def.class.as_deref() == Some("systemd") {
-        return Some(cib_model::unit_name(agent).ends_with(".service"));
-    }
-
-    match known_agents::of(&rsc.def).kind {
-        AgentKind::Container(_) | AgentKind::Process(_) => Some(true),
-        AgentKind::Other | AgentKind::Server | AgentKind::VirtualMachine => None,
-        _ => Some(false),
     }
 }

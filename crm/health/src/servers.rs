@@ -70,6 +70,20 @@ pub(crate) fn runs_a_program(def: &ResourceDef) -> bool {
     }
 }
 
+/// Whether the daemon watches a process of this resource; `None` if it may have one that the daemon does not know.
+pub(crate) fn has_main_process(rsc: &RscView) -> Option<bool> {
+    let agent = rsc.def.agent.as_deref().unwrap_or_default();
+    if rsc.def.class.as_deref() == Some("systemd") {
+        return Some(cib_model::unit_name(agent).ends_with(".service"));
+    }
+
+    match known_agents::of(&rsc.def).kind {
+        AgentKind::Container(_) | AgentKind::Process(_) => Some(true),
+        AgentKind::Other | AgentKind::Server | AgentKind::VirtualMachine => None,
+        _ => Some(false),
+    }
+}
+
 pub(crate) fn agent_of(rsc: &RscView) -> Agent {
     Agent {
         class: rsc.def.class.as_deref().unwrap_or_default().to_ascii_lowercase(),

@@ -8,8 +8,8 @@ mod impression;
 mod page;
 mod requests;
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -57,7 +57,9 @@ fn seconds(context: &Context, name: &str) -> Result<Duration, Failure> {
     value(context, name)?.parse().map(Duration::from_secs).map_err(invalid)
 }
 
-/// It has the latest round, and after its finish also the seconds of grace.
+const HELD: &str = "held";
+
+/// It has the latest round, and after its finish also the seconds of grace, and perhaps [`HELD`].
 fn control_file(context: &Context) -> StateFile {
     StateFile::named(context, "drill-round")
 }
@@ -72,7 +74,8 @@ pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
         drill_client::BEGIN => begin(context, round),
         drill_client::FINISH => {
             let grace = seconds(context, parameter::GRACE)?;
-            control_file(context).write(&format!("{round} {}", grace.as_secs()))
+            let hold = if value(context, parameter::HOLD).is_ok() { HELD } else { "" };
+            control_file(context).write(&format!("{round} {} {hold}", grace.as_secs()))
         }
         _ => {
             let measurement = match value(context, parameter::COMMAND) {
@@ -91,14 +94,14 @@ pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
 fn watch_port(context: &Context, round: &str) -> Result<Measurement, Failure> {
     let client = PortClient::of(context)?;
     let (control, finished) = (control_file(context), format!("{round} "));
-    let is_finished =
-        || control.read().is_ok_and(|text| text.is_some_and(|text| text.starts_with(&finished)));
-
-    let was_finished = AtomicBool::new(false);
+    let last_order = Mutex::new(None);
     let request = |_| {
-        if is_finished() && !was_finished.swap(true, Ordering::Relaxed) {
+        let order = control.read().ok().flatten().filter(|text| text.starts_with(&finished));
+        let mut last = last_order.lock().unwrap_or_else(PoisonError::into_inner);
+        if order.is_some() && std::mem::replace(&mut *last, order) != *last {
             client.visit_again();
         }
+        drop(last);
         client.request()
     };
     let may_pass = || client.trouble().is_none_or(|trouble| trouble.may_pass());
@@ -251,7 +254,8 @@ impl<'a> Client<'a> {
         }
 
         let control = self.control.read()?.unwrap_or_default();
-        let mut words = control.split(' ');
+        let is_held = control.trim_end().ends_with(HELD);
+        let mut words = control.split_whitespace();
         if words.next() == Some(self.round) {
             self.has_begun = true;
             if let Some(grace_s) = words.next().and_then(|word| word.parse().ok()) {
@@ -264,6 +268,11 @@ impl<'a> Client<'a> {
         }
 
         let is_overdue = self.tally.finished_at().is_some_and(|at| now > at + allowed(self.grace));
-        Ok(now >= self.limit || is_overdue || self.tally.is_steady())
+        let is_done = if is_held {
+            is_overdue && self.tally.is_failing()
+        } else {
+            is_overdue || self.tally.is_steady()
+        };
+        Ok(now >= self.limit || is_done)
     }
 }

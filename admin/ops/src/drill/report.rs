@@ -247,7 +247,7 @@ impl Report {
         let reason = stored.reason.as_deref().unwrap_or_default();
 
         let verdict = Verdict::of(stored.verdict);
-        let summary = match verdict {
+        let mut summary = match verdict {
             Verdict::Passed if !stored.unproven.is_empty() => {
                 let lacks = stored
                     .unproven
@@ -268,6 +268,13 @@ impl Report {
             }
             _ => format!("The drill has FAILED after {passed} of {} steps: {reason}.", steps.len()),
         };
+
+        if verdict != Verdict::Passed && !stored.unproven.is_empty() {
+            summary += &format!(
+                " It has NOT PROVEN {}.",
+                listed(&Vec::from_iter(stored.unproven.keys().cloned()))
+            );
+        }
 
         let origin = stored.origin.as_ref();
         Report {
@@ -468,7 +475,7 @@ impl Step {
         parts.join(", ")
     }
 
-    /// The timeline, in which each entry lasts until the next, and then the outages that the clients saw.
+    /// The timeline, in which each entry lasts until the next, with the outages that the clients saw.
     pub fn bars(&self) -> Vec<Bar> {
         const VISIBLE: u64 = 10;
 
@@ -492,6 +499,7 @@ impl Step {
             width: (span.end.saturating_sub(span.start) * 1000 / whole_ms).max(VISIBLE),
             is_outage,
         };
+        spans.sort_by_key(|(span, ..)| span.start);
         spans.into_iter().map(bar).collect()
     }
 }
@@ -531,7 +539,10 @@ impl Client {
                 format!("interrupted {count} times, for up to {}", duration(self.downtime_ms))
             }
         };
-        format!("From {}, {}: {seen}; {} answers.", self.node, self.title, self.successes)
+        format!(
+            "From {}, {}: {seen}; {} requests without an error.",
+            self.node, self.title, self.successes
+        )
     }
 }
 

@@ -306,7 +306,11 @@ pub(crate) fn of(events: &[Event], cib: &Doc) -> Vec<Incident> {
     total_outages::add_total_outages(&services, &mut cases);
     update_counts(&mut cases, view);
 
-    let targets = crm_health::forecast::targets::all(view);
+    let targets = crm_health::forecast::targets::all(view).into_iter();
+    let targets = Vec::from_iter(targets.map(|target| {
+        let lag_ms = target.lag_ms(cib);
+        (target, lag_ms)
+    }));
     let (mut all, mut counts) = (Vec::new(), BTreeMap::new());
     for (ix, case) in cases.iter().enumerate() {
         let mut incident = report::of(case, view, remaining::of(case, &cases[ix + 1..], view));

@@ -6,12 +6,13 @@ use std::time::Duration;
 use cib_model::parse_interval_ms;
 use cib_xml::Doc;
 use common_text::format::duration;
-use crm_procedures::kinds::drill::report::Report;
+use crm_procedures::kinds::drill::report::{Report, Subject};
 use crm_scheduler::overview::Overview;
 use crm_service::{Code, Problem, Remedy};
 
 use super::table::failures;
 use super::{Delay, Effort, Event, Forecast, Kind, Loss, Outcome};
+use crate::servers;
 use crate::services::{self, lineage, outermost};
 use crate::state::ClusterState;
 
@@ -31,7 +32,8 @@ pub struct Target<'a> {
 #[derive(Clone, Debug)]
 pub struct Prospect<'a> {
     pub target: Target<'a>,
-    pub kind: Kind,
+    /// `None` for a crash that only a monitor notices.
+    pub kind: Option<Kind>,
     /// A clause, such as `alpha is cut off`.
     failure: String,
     outcome: Outcome,
@@ -86,12 +88,20 @@ pub fn all(view: &Overview) -> Vec<Target<'_>> {
 }
 
 impl Target<'_> {
-    /// Its longest interruption in the latest drill of its present definition.
+    /// What the latest drill of its present definition has found.
+    fn drilled(&self, cib: &Doc) -> Option<Subject> {
+        let mut subjects = Report::current_subjects(cib).into_iter();
+        subjects.find(|subject| subject.resources.iter().any(|id| id == self.top))
+    }
+
+    /// Its longest interruption in that drill.
     fn measured(&self, cib: &Doc) -> Option<Duration> {
-        let subjects = Report::current_subjects(cib);
-        let own =
-            subjects.iter().find(|subject| subject.resources.iter().any(|id| id == self.top))?;
-        own.downtime_ms.map(Duration::from_millis)
+        self.drilled(cib)?.downtime_ms.map(Duration::from_millis)
+    }
+
+    /// For how long clients were still not served after its start in that drill.
+    pub fn lag_ms(&self, cib: &Doc) -> Option<u64> {
+        Some(self.drilled(cib)?.lag.map_or(0, |(_, ms)| ms))
     }
 }
 
@@ -119,29 +129,44 @@ pub fn prospects<'a>(forecast: &Forecast<'a>) -> Vec<Prospect<'a>> {
     }
     let targets = all(&forecast.cluster.view);
 
-    let mut worst: BTreeMap<(usize, Kind), Prospect<'a>> = BTreeMap::new();
-    for (loss, site) in failures(forecast) {
-        let outlook = forecast.after(&[Event::Loss(loss.clone())]);
+    let losses = failures(forecast)
+        .into_iter()
+        .map(|(loss, site)| (Some(loss.kind), title(&loss, site.as_deref()), Event::Loss(loss)));
+    let crashes = unwatched(forecast, &targets).into_iter().map(|(service, node)| {
+        (None, format!("{service} crashes"), Event::Crash { service: service.to_owned(), node })
+    });
+
+    let mut worst: BTreeMap<(usize, Option<Kind>), Prospect<'a>> = BTreeMap::new();
+    for (kind, failure, event) in losses.chain(crashes) {
+        let outlook = forecast.after(&[event]);
         let outcomes =
             BTreeMap::from_iter(outlook.fates.iter().map(|fate| (fate.service, &fate.outcome)));
 
         for (at, target) in targets.iter().enumerate() {
             for outcome in target.services.iter().filter_map(|id| outcomes.get(id)) {
-                let known = worst.get(&(at, loss.kind)).and_then(Prospect::downtime);
-                if downtime(outcome) > known {
-                    let failure = title(&loss, site.as_deref());
-                    let prospect = Prospect {
-                        target: target.clone(),
-                        kind: loss.kind,
-                        failure,
-                        outcome: (*outcome).clone(),
-                    };
-                    worst.insert((at, loss.kind), prospect);
+                if downtime(outcome) > worst.get(&(at, kind)).and_then(Prospect::downtime) {
+                    let (target, failure, outcome) =
+                        (target.clone(), failure.clone(), (*outcome).clone());
+                    worst.insert((at, kind), Prospect { target, kind, failure, outcome });
                 }
             }
         }
     }
     worst.into_values().collect()
+}
+
+/// The servers with a target whose exit the daemon does not see, each with a node on which it runs.
+fn unwatched<'a>(forecast: &Forecast<'a>, targets: &[Target<'a>]) -> Vec<(&'a str, String)> {
+    let view = &forecast.cluster.view;
+    let own = forecast.survey.services.iter().filter(|service| {
+        targets.iter().any(|target| target.services.contains(service.name))
+            && servers::is_ordinary(&view.resources[service.placed[0]].def)
+            && servers::has_main_process(&view.resources[service.placed[0]]).is_none()
+    });
+    own.filter_map(|service| {
+        Some((service.name, view.nodes[*service.nodes.first()?].name.to_string()))
+    })
+    .collect()
 }
 
 fn downtime(outcome: &Outcome) -> Option<Duration> {
@@ -197,13 +222,19 @@ impl Prospect<'_> {
     /// A noun phrase, and what would shorten it.
     fn largest_part(&self, forecast: &Forecast<'_>, delay: Delay) -> (String, String) {
         let Delay { detection, fencing, operations, .. } = delay;
+        if self.kind.is_none() && detection >= operations {
+            return (
+                format!("the wait for its monitor ({})", text(detection)),
+                "Shorten the interval of its monitor".to_owned(),
+            );
+        }
         if detection >= fencing.max(operations) {
             let remedy = "Lower token in corosync.conf, or set 'detection: fast' there. A shorter disturbance of the network then gets a node fenced";
             return (format!("the wait for the node ({})", text(detection)), remedy.to_owned());
         }
         if fencing >= operations {
             let remedy = match self.kind {
-                Kind::LostPower => {
+                Some(Kind::LostPower) => {
                     "Add a fencing level with a switched PDU, or lower the timeouts of the level that fails and of the watchdog"
                 }
                 _ => {

@@ -233,16 +233,19 @@ impl<S: Switch> Drill<S> {
 
     /// A round in which each of these clients tries once, from another node than that of its service if possible.
     fn single_round(&self, seen: &Observation<'_>, slots: impl Iterator<Item = usize>) -> Round {
-        let mut clients = BTreeMap::new();
+        let (mut clients, mut at_home) = (BTreeMap::new(), BTreeSet::new());
         for slot in slots {
             let probe = &self.plan.probes[slot];
             let unit = probe.service.as_deref().and_then(|name| self.plan.unit(name));
+            at_home.extend(unit.filter(|unit| unit.node(seen) == Some(&unit.home)).map(|_| slot));
             let avoided = [unit.and_then(|unit| unit.node(seen)), None];
             if let Some(node) = clients::node_for(seen, &probe.method, &BTreeSet::new(), avoided) {
                 clients.insert(slot, node);
             }
         }
-        Round::once(self.round_id(), clients)
+        let mut round = Round::once(self.round_id(), clients);
+        round.at_home = at_home;
+        round
     }
 
     /// Puts the clients' measurements into the result of the step.
@@ -265,9 +268,19 @@ impl<S: Switch> Drill<S> {
         self.note_clients(seen, &answers);
 
         let longest = clients.iter().map(|client| client.measurement.downtime_ms()).max();
-        if let Some(result) = self.result() {
-            result.downtime_ms = longest.or(result.downtime_ms);
-            result.clients = clients;
+        let has_lost_clients = clients.len() < round.clients.len();
+        let Some(result) = self.result() else { return };
+        let is_unmeasured = has_lost_clients && result.reason.is_none();
+        result.downtime_ms = longest.or(result.downtime_ms.filter(|_| !is_unmeasured));
+        result.clients = clients;
+
+        if is_unmeasured {
+            result.is_unproven = true;
+            let sentence = format!(
+                "What clients saw when {}, because their node or its daemon was restarted.",
+                result.title
+            );
+            self.note_untested(sentence);
         }
     }
 

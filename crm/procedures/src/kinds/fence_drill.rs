@@ -78,7 +78,10 @@ pub struct FenceDrill {
     /// The other members when the fence was requested.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     bystanders: Vec<String>,
-    /// The one of them that went down instead of the node.
+    /// The beginning of the latest outage of any node when the fence was requested.
+    #[serde(default)]
+    earlier_outage_ms: u64,
+    /// The bystander that went down instead of the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     victim: Option<String>,
     /// Set if the watchdog is tested, instead of the fence devices.
@@ -187,6 +190,8 @@ impl FenceDrill {
             edit::node_attribute(&seen.facts.cib, &node, ATTRIBUTE).map(str::to_owned);
         self.ring = seen.facts.ring;
         self.bystanders = seen.online.iter().filter(|other| **other != node).cloned().collect();
+        self.earlier_outage_ms =
+            seen.facts.absences.iter().map(|one| one.since_ms).max().unwrap_or(0);
         self.since_ms = seen.facts.now_ms;
         self.phase = Phase::Fencing;
 

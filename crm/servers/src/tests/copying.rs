@@ -161,6 +161,25 @@ fn a_change_on_a_standby_is_applied_only_if_the_order_names_it() {
 }
 
 #[test]
+fn files_that_are_no_longer_named_are_compared_again() {
+    let mut world = World::new(1, None, true);
+    world.start(1);
+    world.order(0, Some(0));
+    world.run(5);
+    world.server.settings.files.clear();
+    for at in ALL {
+        world.configure(at);
+    }
+    world.run(5);
+    assert_nothing_is_reported(&world);
+
+    world.edit(0, FILE, "second");
+    world.input(0, Input::Recheck);
+    world.run(2);
+    assert_eq!(world.files_report(1).lacks["a"].first, [FILE]);
+}
+
+#[test]
 fn a_path_that_no_node_has_is_reported() {
     let mut world = with_named_files(1);
     for at in ALL {

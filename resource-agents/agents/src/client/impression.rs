@@ -1,6 +1,7 @@
 //! What a client can tell about a server from one visit, and whether that is worse than at an earlier one.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::net::IpAddr;
 
 use cib_model::drill_client::Trouble;
 use cib_model::server_check::{Protocol, Reply};
@@ -133,6 +134,19 @@ impl Impression {
         }
     }
 
+    /// A certificate may also have its own node's addresses, which no client of the service uses.
+    pub(super) fn keep_only_address(&mut self, address: Option<IpAddr>) {
+        if let Some(certificate) = &mut self.certificate {
+            certificate
+                .names
+                .retain(|name| name.parse().ok().is_none_or(|ip: IpAddr| Some(ip) == address));
+        }
+    }
+
+    pub(super) fn without_page(self) -> Impression {
+        Impression { page: None, ..self }
+    }
+
     pub(super) fn is_of_ssh(&self) -> bool {
         self.greeting == Some(Greeting::Ssh)
     }
@@ -169,9 +183,7 @@ impl Impression {
             Protocol::Datagram if !self.has_replied => {
                 Some("whether they arrive, because the server sends no reply")
             }
-            _ if !self.has_replied => {
-                Some("more than that the port is open, because its protocol is not known")
-            }
+            _ if !self.has_replied => Some("more than that the port is open"),
             Protocol::Redis if self.stored_keys.is_none() => Some("the data, which needs a login"),
             Protocol::Dns => Some("the zones, unless the meta-attribute check names one"),
             Protocol::Mysql | Protocol::Postgresql | Protocol::Smb | Protocol::Mqtt => {

@@ -14,6 +14,8 @@ const SAMPLE_MAX: usize = 32;
 const WORDS_MIN: usize = 12;
 /// The share of common words, in per cent, below which two pages differ.
 const OVERLAP_MIN: usize = 25;
+/// Any other word that two titles share is taken for the name of their site.
+const COMMON_IN_TITLES: [&str; 7] = ["default", "for", "home", "index", "page", "the", "welcome"];
 const TITLE_CHARS_MAX: usize = 60;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,6 +65,9 @@ impl Page {
     /// How it differs from the page of another site, as a clause.
     pub(super) fn difference(&self, usual: &Page, nodes: &[String]) -> Option<String> {
         let [own, known] = [self, usual].map(|page| BTreeSet::from_iter(words(&page.title, nodes)));
+        if own.intersection(&known).any(|word| !COMMON_IN_TITLES.contains(&word.as_str())) {
+            return None;
+        }
         let has_other_title = !own.is_empty() && !known.is_empty() && own.is_disjoint(&known);
 
         let both = Vec::from_iter(self.sample.union(&usual.sample).take(SAMPLE_MAX));
@@ -109,6 +114,10 @@ mod tests {
                 && !differs("<title>alpha</title>", "<title>beta</title>")
         );
         assert!(!differs(r#"{"uptime": 12, "id": "f3a9c0"}"#, r#"{"uptime": 0, "id": "77b1e2"}"#));
+        assert!(!differs(
+            &format!("<title>Shop: sale</title>{DEFAULT}"),
+            "<title>Shop: news</title>closed"
+        ));
 
         let news = |text: &str| DEFAULT.replace("If you see this page", text);
         assert!(!differs(

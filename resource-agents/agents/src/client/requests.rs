@@ -97,6 +97,9 @@ impl PortClient {
             is_first_usual: value(context, parameter::LIMIT)? != "0",
             ..PortClient::new(hosts, request)
         };
+        if value(context, parameter::AT_HOME).is_ok() {
+            client.baseline = client.baseline.take().map(Impression::without_page);
+        }
         client.find_protocol();
         Ok(client)
     }
@@ -297,6 +300,7 @@ impl PortClient {
 
         let now_s = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().cast_signed();
         let mut seen = Impression::of(&reply, &self.nodes, now_s);
+        seen.keep_only_address(Some(host).filter(|_| self.hosts.len() == 1));
         if seen.is_of_ssh() {
             seen.host_key =
                 identity::ssh_host_key(address, limits).ok().map(|key| impression::digest(&key));

@@ -10,6 +10,7 @@ const SHOP: &str = r#"
 import http.server, json, random, socket, socketserver, ssl, threading, time, urllib.request
 conf = json.load(open("/srv/shop.json"))
 time.sleep(conf.get("delay", 0))
+if "tires" in conf: threading.Timer(conf["tires"], conf.update, [{"status": 500}]).start()
 class Page(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         status = conf.get("status", 200)
@@ -91,6 +92,7 @@ fn a_standby_that_answers_worse_on_any_port_fails() {
     cluster.sh("node2", &format!("{} >/srv/other.pem", certificate("wiki.example"))).unwrap();
     for (json, cause) in [
         (r#"{"status": 500}"#, "the HTTP status is 500, and was 200 before"),
+        (r#"{"tires": 6}"#, "the HTTP status is 500, and was 200 before"),
         (r#"{"title": "It works"}"#, "another site than before, with the title 'It works'"),
         (r#"{"certificate": "/srv/other.pem"}"#, "its certificate lacks the name shop.example"),
         (r#"{"udp": "127.0.0.1"}"#, "UDP datagrams to 10.77.0.100:9000"),

@@ -49,6 +49,15 @@ pub(super) fn register_drill(to: &mut Registry, cluster: &ClusterState) {
     let help = "Whether the last failover drill has passed, and no failure of a resource on a node is on record";
     one(to, "systole_drill_passed", help, flag(report.verdict == Verdict::Passed && !has_failure));
 
+    let help =
+        "The services that the last failover drill has moved, but that served no client; always 1";
+    many(
+        to,
+        "systole_drill_unproven",
+        help,
+        report.unproven.iter().map(|name| (vec![("resource", name.clone())], 1.0)),
+    );
+
     let help = "Whether a service, the fencing or the set of nodes has changed since the last failover drill";
     one(to, "systole_drill_outdated", help, flag(!report.outdated_by.is_empty()));
 }
@@ -65,5 +74,5 @@ pub(super) fn register_targets(to: &mut Registry, cluster: &ClusterState) {
     });
     let help = "The downtime of each service with a recovery-target: that target, the forecast for the worst single failure, \
                 and the longest one measured in its last drill";
-    many(to, "systole_recovery_seconds", help, values);
+    many(to, "systole_service_downtime_seconds", help, values);
 }

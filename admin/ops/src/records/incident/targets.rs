@@ -14,11 +14,16 @@ pub struct TargetResult {
     pub target_ms: u64,
     /// `null` if the target lies between the shortest and the longest possible downtime, or the service is still down.
     pub is_kept: Option<bool>,
+    /// The time from its start to its first answer in its last drill, which is added. `null` without a drill.
+    pub lag_ms: Option<u64>,
 }
 
 impl TargetResult {
     pub fn sentence(&self) -> String {
         let verdict = match self.is_kept {
+            Some(true) if self.lag_ms.is_none() => {
+                "was kept if it has answered as soon as it had started; 'systole drill' measures that"
+            }
             Some(true) => "was kept",
             Some(false) => "was MISSED",
             None => "may have been missed",
@@ -31,12 +36,13 @@ impl TargetResult {
     }
 }
 
-pub(super) fn of(incident: &Incident, targets: &[Target<'_>]) -> Vec<TargetResult> {
-    targets.iter().filter_map(|target| judge(incident, target)).collect()
+/// Each target comes with its [`TargetResult::lag_ms`].
+pub(super) fn of(incident: &Incident, targets: &[(Target<'_>, Option<u64>)]) -> Vec<TargetResult> {
+    targets.iter().filter_map(|(target, lag_ms)| judge(incident, target, *lag_ms)).collect()
 }
 
 /// A service is down from the loss of its first part until the return of its last one.
-fn judge(incident: &Incident, target: &Target<'_>) -> Option<TargetResult> {
+fn judge(incident: &Incident, target: &Target<'_>, lag_ms: Option<u64>) -> Option<TargetResult> {
     let is_own = |one: &&Interruption| {
         one.role != Role::Instance && target.services.contains(&*one.resource)
     };
@@ -45,7 +51,7 @@ fn judge(incident: &Incident, target: &Target<'_>) -> Option<TargetResult> {
     let latest_ms = own.iter().map(|one| one.latest_ms).min()?;
 
     let ends: Option<Vec<u64>> = own.iter().map(|one| one.end_ms()).collect();
-    let end_ms = ends.and_then(|ends| ends.into_iter().max());
+    let end_ms = ends.and_then(|ends| ends.into_iter().max()).map(|ms| ms + lag_ms.unwrap_or(0));
     let target_ms = u64::try_from(target.limit.as_millis()).unwrap_or(u64::MAX);
 
     let is_missed = end_ms.unwrap_or(incident.last_ms).saturating_sub(latest_ms) > target_ms;
@@ -53,6 +59,7 @@ fn judge(incident: &Incident, target: &Target<'_>) -> Option<TargetResult> {
     Some(TargetResult {
         resource: target.name.to_owned(),
         target_ms,
+        lag_ms,
         is_kept: (is_kept || is_missed).then_some(is_kept),
     })
 }

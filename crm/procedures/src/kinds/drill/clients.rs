@@ -21,6 +21,9 @@ pub(super) struct Round {
     id: String,
     /// The node of each client, by the position of its probe in the plan.
     pub(super) clients: BTreeMap<usize, String>,
+    /// The positions of those whose services are to end on their own nodes.
+    #[serde(default)]
+    pub(super) at_home: BTreeSet<usize>,
     /// With 0, each client ends as soon as it has been served once.
     limit_s: u64,
     /// Set once the cluster has done its work: how long the clients may still need.
@@ -28,6 +31,9 @@ pub(super) struct Round {
     /// How long the clients wait for their first success, if that is longer than usual.
     #[serde(default)]
     patience_s: u64,
+    /// The clients go on although they are served.
+    #[serde(default)]
+    is_held: bool,
     #[serde(default)]
     is_shortened: bool,
 }
@@ -50,7 +56,16 @@ impl Round {
     }
 
     pub(super) fn continuous(id: String, clients: BTreeMap<usize, String>, limit_s: u64) -> Round {
-        Round { id, clients, limit_s, grace_s: None, patience_s: 0, is_shortened: false }
+        Round {
+            id,
+            clients,
+            limit_s,
+            at_home: BTreeSet::new(),
+            grace_s: None,
+            patience_s: 0,
+            is_held: false,
+            is_shortened: false,
+        }
     }
 
     pub(super) fn with_patience(self, patience_s: u64) -> Round {
@@ -65,6 +80,16 @@ impl Round {
     /// Lets the clients end. Returns how long their results may take.
     pub(super) fn finish(&mut self, grace_s: u64) -> u64 {
         *self.grace_s.get_or_insert(grace_s) + MARGIN_S
+    }
+
+    /// As [`Round::finish`], but only a client that is not served may end before [`Round::release`].
+    pub(super) fn hold(&mut self, grace_s: u64) {
+        (self.grace_s, self.is_held) = (Some(grace_s), !self.clients.is_empty());
+    }
+
+    /// Returns whether they were held.
+    pub(super) fn release(&mut self) -> bool {
+        std::mem::take(&mut self.is_held)
     }
 
     /// Lets the clients end this long after the finish. Returns whether that is sooner than before.
@@ -99,10 +124,15 @@ impl Round {
 
             if let Some(grace_s) = self.grace_s {
                 let grace = (parameter::GRACE, grace_s.to_string());
-                let finish = self.control(node, drill_client::FINISH, grace);
+                let mut finish = self.control(node, drill_client::FINISH, grace);
                 // A node runs each key once.
-                let key = if self.is_shortened { self.key("shorten") } else { finish.key.clone() };
-                tasks.push(Task { key, ..finish });
+                if self.is_held {
+                    finish.key = self.key("hold");
+                    finish.call.parameters.push((parameter::HOLD.to_owned(), true.to_string()));
+                } else if self.is_shortened {
+                    finish.key = self.key("shorten");
+                }
+                tasks.push(finish);
             }
         }
         tasks
@@ -148,6 +178,9 @@ impl Round {
                 let request = request.as_ref().and_then(|one| serde_json::to_string(one).ok());
                 own.extend(request.map(|text| (parameter::REQUEST, text)));
 
+                own.extend(
+                    self.at_home.contains(&slot).then(|| (parameter::AT_HOME, true.to_string())),
+                );
                 let baseline = baselines.by_slot.get(&slot);
                 own.extend(baseline.map(|known| (parameter::BASELINE, known.impression.clone())));
                 own.push((

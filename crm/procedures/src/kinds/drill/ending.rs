@@ -230,6 +230,7 @@ impl<S: Switch> Drill<S> {
 
         let grace_s = self.grace_s(self.touched_units());
         if let Some(round) = &mut self.round {
+            round.release();
             round.finish(grace_s);
         }
         self.phase = Phase::Collecting;

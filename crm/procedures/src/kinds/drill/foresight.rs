@@ -1,5 +1,10 @@
 //! Whether a step may be caused, and what it is expected to do. The client's preview and the DC both ask this.
 
+use std::time::Duration;
+
+use cib_model::crash_loop::PROBATION;
+
+use super::evidence::MONITOR_INTERVAL_MAX;
 use super::pins;
 use super::plan::{Event, Obstacle, Plan};
 use crate::edit;
@@ -66,4 +71,17 @@ pub fn disruption(plan: &Plan, seen: &Observation<'_>, event: &Event) -> Option<
         }
         _ => Disruption::Drain { node: event.node().to_owned() },
     })
+}
+
+/// How long a step stays where it has moved the services: until the first monitor after their probation.
+pub fn stay(seen: &Observation<'_>, expectation: &Expectation) -> Duration {
+    let instances = expectation.successors.keys().flat_map(|name| seen.instances_of(name));
+    let until_confirmed = |interval: Duration| {
+        if interval > MONITOR_INTERVAL_MAX {
+            return PROBATION;
+        }
+        let interval_s = interval.as_secs().max(1);
+        Duration::from_secs(PROBATION.as_secs().div_ceil(interval_s) * interval_s)
+    };
+    instances.filter_map(|one| one.monitor_interval).map(until_confirmed).max().unwrap_or_default()
 }

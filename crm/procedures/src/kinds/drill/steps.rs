@@ -311,7 +311,7 @@ impl<S: Switch> Drill<S> {
         let successor_of =
             |unit: &Unit| unit.services.iter().find_map(|name| expectation.successors.get(name));
 
-        let mut clients = BTreeMap::new();
+        let (mut clients, mut at_home) = (BTreeMap::new(), BTreeSet::new());
         for slot in &self.usable {
             let probe = &self.plan.probes[*slot];
             let unit = probe.service.as_deref().and_then(|name| self.plan.unit(name));
@@ -321,6 +321,9 @@ impl<S: Switch> Drill<S> {
             }
 
             let present = unit.and_then(|unit| unit.node(seen));
+            if unit.is_some_and(|unit| successor.or(present) == Some(&unit.home)) {
+                at_home.insert(*slot);
+            }
             let avoided = [successor.or(present).or(Some(event.node())), present];
             if let Some(node) = clients::node_for(seen, &probe.method, &expectation.lost, avoided) {
                 clients.insert(*slot, node);
@@ -332,7 +335,9 @@ impl<S: Switch> Drill<S> {
 
         // The clients also outlast the return of the services, if the step fails.
         let limit_s = PERSON_S + 4 * self.plan.timeout_s;
-        self.round = Some(Round::continuous(self.round_id(), clients, limit_s));
+        let mut round = Round::continuous(self.round_id(), clients, limit_s);
+        round.at_home = at_home;
+        self.round = Some(round);
 
         let mut nodes = expectation.lost.clone();
         nodes.insert(event.node().to_owned());
@@ -549,11 +554,11 @@ impl<S: Switch> Drill<S> {
                 failure: Cause::Timeout.because(reason),
             }),
             None if is_busy => Ok(Step::wait(self.plan.timeout_s, "the operations did not end")),
-            None => Ok(self.finish_clients(course)),
+            None => Ok(self.finish_clients(seen, course)),
         }
     }
 
-    fn finish_clients(&mut self, course: &Course) -> Step {
+    fn finish_clients(&mut self, seen: &Observation<'_>, course: &Course) -> Step {
         // A test of the fencing also takes the time of a reboot, in which the services run.
         let is_timed = course.event.is_node_failure() || !course.event.takes_node_down();
         let took_ms = self.report.took_ms.saturating_sub(course.caused_at_ms);
@@ -562,14 +567,18 @@ impl<S: Switch> Drill<S> {
         }
 
         let grace_s = self.grace_s(self.plan.units.iter().filter(|unit| course.interrupts(unit)));
-        if let Some(round) = &mut self.round {
-            round.finish(grace_s);
+        let awaits_monitor = course.awaits_monitor(seen, Duration::ZERO);
+        match &mut self.round {
+            Some(round) if awaits_monitor => round.hold(grace_s),
+            Some(round) => _ = round.finish(grace_s),
+            None => {}
         }
         if let Some(course) = &mut self.course {
             course.recovered_at_ms = self.report.took_ms;
         }
         self.phase = Phase::Measuring;
-        Action::new("The agents report that all services run").into()
+        let next = if awaits_monitor { "; waiting for their monitors" } else { "" };
+        Action::new(format!("The agents report that all services run{next}")).into()
     }
 
     fn await_measurements(
@@ -585,13 +594,17 @@ impl<S: Switch> Drill<S> {
             let limit = PROBATION + MONITOR_INTERVAL_MAX + 2 * MONITOR_MARGIN;
             return Ok(Step::wait(limit.as_secs(), "no monitor has run"));
         }
+        if self.round.as_mut().is_some_and(Round::release) {
+            return Ok(Action::new("The monitors have run").into());
+        }
+
         let has_started = elapsed >= LASTING && self.do_awaited_ports_answer(seen);
         if let Some(round) = &mut self.round
             && !round.has_ended(seen)
         {
             if has_started && round.shorten((elapsed + 2 * STEADY).as_secs()) {
                 return Ok(
-                    Action::new("The service answers its own node, but not its clients").into()
+                    Action::new("The service has started, but its clients are not served").into()
                 );
             }
             return Ok(Step::wait(round.finish(0), "the clients did not report"));
@@ -650,7 +663,12 @@ impl<S: Switch> Drill<S> {
         let mut note = String::new();
         if let Some(result) = self.result() {
             result.verdict = Verdict::Passed;
-            note = format!("Passed: {}", result.title);
+            let word = match (&result.missed_target, result.is_unproven) {
+                (Some(_), _) => "Too slow",
+                (None, true) => "Not proven",
+                (None, false) => "Passed",
+            };
+            note = format!("{word}: {}", result.title);
         }
         let step = Step::from(Action::new(note).request(Request::Drill(Order::StepEnds)));
         self.log(&step);

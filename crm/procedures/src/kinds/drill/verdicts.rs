@@ -41,7 +41,9 @@ impl<S: Switch> Drill<S> {
         let has_port = clients.iter().any(|(probe, _)| matches!(probe.method, Method::Port { .. }));
         match self.baselines_of(unit).find_map(|baseline| baseline.error.as_ref()) {
             Some(error) => format!("it answers only with errors ({error})"),
-            None if has_port => "its clients have only found its ports open".to_owned(),
+            None if has_port => {
+                "none of its ports gives an answer that a client could judge".to_owned()
+            }
             None => "no client could ask it".to_owned(),
         }
     }
@@ -67,6 +69,9 @@ impl<S: Switch> Drill<S> {
     /// The longest interruption of a unit in the step that was just measured; `None` if the step says nothing about it.
     pub(super) fn downtime_of(&self, unit: &Unit, course: &Course) -> Option<u64> {
         let result = self.report.steps.last()?;
+        if self.report.unproven.contains_key(&unit.name) && result.downtime_ms == Some(0) {
+            return None;
+        }
         let own =
             result.clients.iter().filter(|client| client.service.as_ref() == Some(&unit.name));
         let by_agents =

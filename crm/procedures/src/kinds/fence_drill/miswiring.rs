@@ -10,23 +10,36 @@ use crate::edit::{self, NOTHING};
 use crate::observation::Observation;
 use crate::step::{Action, Age, Cause, Failure, Step};
 
+/// Two nodes that are lost within this time are taken to have one cause. Corosync needs its token timeout to notice.
+const TOGETHER_MS: u64 = 10_000;
+
 impl FenceDrill {
-    /// Another node that has gone down before the fence was confirmed, while the node itself is still a member. After a
-    /// confirmation, the node would report that it has outlived the fence.
+    /// Another node that has gone down during the fence, while the node itself has not.
     pub(in crate::kinds) fn wrong_victim(&self, seen: &Observation<'_>) -> Option<&String> {
-        if self.phase != Phase::Fencing || self.watchdog.is_some() {
+        if !matches!(self.phase, Phase::Fencing | Phase::Rejoining) || self.watchdog.is_some() {
             return None;
         }
         if self.victim.is_some() {
             return self.victim.as_ref();
         }
 
-        let is_unconfirmed =
-            self.fences(seen).last().is_some_and(|fence| fence.state != State::Done);
-        if !is_unconfirmed || seen.facts.is_absent(&self.node) {
-            return None;
+        let is_unconfirmed = self.phase == Phase::Fencing
+            && self.fences(seen).last().is_some_and(|fence| fence.state != State::Done);
+        if is_unconfirmed && !seen.facts.is_absent(&self.node) {
+            return self.bystanders.iter().find(|other| seen.facts.is_absent(other));
         }
-        self.bystanders.iter().find(|other| seen.facts.is_absent(other))
+
+        // A node that outlives a confirmed fence leaves by itself. Then the rest may lack quorum until both are back.
+        let new = || seen.facts.absences.iter().filter(|one| one.since_ms > self.earlier_outage_ms);
+        let own = new().find(|one| one.node == self.node).filter(|one| one.announced)?;
+        let is_victim = |other: &&String| {
+            new().any(|one| {
+                one.node == **other
+                    && !one.announced
+                    && one.since_ms.abs_diff(own.since_ms) <= TOGETHER_MS
+            })
+        };
+        self.bystanders.iter().find(is_victim)
     }
 
     /// Has the node's devices switch the victim on, waits for its return, and then fails.
