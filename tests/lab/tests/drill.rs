@@ -350,7 +350,9 @@ fn the_hard_drill_goes_on_when_its_own_node_is_powered_off() {
     println!("{}", cluster.sh("node3", "systole drill report; true").unwrap());
     let report = report(&cluster, "node3");
     assert_eq!(report["verdict"], "passed");
-    for kind in ["kill", "fence-test", "power-off", "cut-off"] {
+    // The drill cannot cut Corosync's traffic.
+    let cut = (!tests_lab::all_on_corosync()).then_some("cut-off");
+    for kind in ["kill", "fence-test", "power-off"].into_iter().chain(cut) {
         let step = steps(&report).iter().find(|step| step["kind"] == kind).unwrap();
         assert!(step["measured_ms"].as_u64() > Some(400), "{step}");
     }

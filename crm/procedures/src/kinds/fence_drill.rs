@@ -238,6 +238,7 @@ impl FenceDrill {
         }
 
         if is_back {
+            self.ensure_lost_alone(seen)?;
             self.back_ms = seen.facts.now_ms.saturating_sub(self.since_ms);
             return Ok(self.release(seen, Some(&self.passed())));
         }

@@ -29,17 +29,40 @@ impl FenceDrill {
             return self.bystanders.iter().find(|other| seen.facts.is_absent(other));
         }
 
-        // A node that outlives a confirmed fence leaves by itself. Then the rest may lack quorum until both are back.
-        let new = || seen.facts.absences.iter().filter(|one| one.since_ms > self.earlier_outage_ms);
-        let own = new().find(|one| one.node == self.node).filter(|one| one.announced)?;
-        let is_victim = |other: &&String| {
-            new().any(|one| {
-                one.node == **other
-                    && !one.announced
-                    && one.since_ms.abs_diff(own.since_ms) <= TOGETHER_MS
-            })
+        // A node that outlives a confirmed fence leaves by itself. The rest may then lack quorum, so that only the history
+        // shows which node went first.
+        self.lost_together(seen).find(|(_, was_first)| *was_first).map(|(other, _)| other)
+    }
+
+    /// Fails if a bystander has followed the node. That may be chance, so the devices stay in use.
+    pub(super) fn ensure_lost_alone(&self, seen: &Observation<'_>) -> Result<(), Failure> {
+        match self.lost_together(seen).next() {
+            Some((other, _)) if self.watchdog.is_none() => Err(Cause::Failed.because(format!(
+                "{other} went down when {} was fenced: check which hosts {} controls",
+                self.node,
+                self.used_devices(seen).join(" or ")
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// The bystanders that went missing at about the time of the node, each with whether it went before the node.
+    fn lost_together<'a>(
+        &'a self,
+        seen: &Observation<'_>,
+    ) -> impl Iterator<Item = (&'a String, bool)> {
+        let new = |node: &str| {
+            let mut absences = seen.facts.absences.iter();
+            absences.find(|one| one.node == node && one.since_ms > self.earlier_outage_ms)
         };
-        self.bystanders.iter().find(is_victim)
+        let own_ms = new(&self.node).map(|own| own.since_ms);
+
+        self.bystanders.iter().filter_map(move |other| {
+            let (own_ms, absence) = (own_ms?, new(other)?);
+            let is_together =
+                !absence.announced && absence.since_ms.abs_diff(own_ms) <= TOGETHER_MS;
+            is_together.then_some((other, absence.since_ms < own_ms))
+        })
     }
 
     /// Has the node's devices switch the victim on, waits for its return, and then fails.
