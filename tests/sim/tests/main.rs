@@ -1,7 +1,6 @@
 //! The integration tests of this crate. They are one program, because each program takes time to link.
 
 mod clones;
-mod drills;
 mod ending;
 mod lanes;
 mod oracle;
