@@ -47,6 +47,8 @@ use unit::Unit;
 
 /// This directory exists if and only if PID 1 is systemd.
 const BOOTED: &str = "/run/systemd/system";
+/// systemd's own socket, and that of the system bus.
+const SOCKETS: [&str; 2] = ["/run/systemd/private", "/run/dbus/system_bus_socket"];
 /// The drop-in of a managed unit.
 const DROP_IN: &str = "50-systole.conf";
 /// The drop-in left by Pacemaker, if it started the unit.
@@ -123,15 +125,20 @@ pub(crate) async fn kill(agent: &str) -> zbus::Result<()> {
     Unit::load(first).await?.kill().await
 }
 
+/// An init script works without systemd, and must not wait for one that has no socket, as in a chroot.
+fn can_be_asked() -> bool {
+    Path::new(BOOTED).exists() && SOCKETS.iter().any(|socket| Path::new(socket).exists())
+}
+
 /// Whether an init script has passed its work to a unit, which has not ended cleanly.
 pub(crate) async fn does_work_of_script(script: &str) -> bool {
     let state = async { Unit::load(&unit_name(script)).await?.active_state().await };
-    Path::new(BOOTED).exists() && state.await.is_ok_and(|state| state != "inactive")
+    can_be_asked() && state.await.is_ok_and(|state| state != "inactive")
 }
 
 /// Starts the sockets of an init script's unit, which its guard has kept from starting at boot. Returns a failure.
 pub(crate) async fn prepare_script(operation: &Operation) -> Option<Outcome> {
-    if operation.action != "start" || !Path::new(BOOTED).exists() {
+    if operation.action != "start" || !can_be_asked() {
         return None;
     }
     let unit = Unit::load(&unit_name(&operation.agent.name)).await.ok()?;
@@ -140,7 +147,7 @@ pub(crate) async fn prepare_script(operation: &Operation) -> Option<Outcome> {
 
 /// Completes an action of an init script with the parts of its unit, of which the script knows nothing.
 pub(crate) async fn complete_script(operation: &Operation, outcome: Outcome) -> Outcome {
-    if outcome.status != Status::Done || outcome.code != code::OK || !Path::new(BOOTED).exists() {
+    if outcome.status != Status::Done || outcome.code != code::OK || !can_be_asked() {
         return outcome;
     }
 

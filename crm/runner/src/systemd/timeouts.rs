@@ -1,7 +1,6 @@
 //! Describes how long units may take, in the form of an agent's metadata, and again whenever that changes.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
 
@@ -11,8 +10,8 @@ use crm_executor::Agent;
 use crm_node::Input;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::BOOTED;
 use super::bus::Bus;
+use super::can_be_asked;
 use super::parts::{self, Role};
 use super::reconnect::until_answered;
 use super::service::{self, Service};
@@ -33,7 +32,7 @@ const RECONNECT_PAUSE: Duration = Duration::from_secs(5);
 ///
 /// On a host with systemd, an init script has a unit of its name, to which it passes its work.
 pub(crate) async fn metadata(agent: &Agent) -> Option<String> {
-    if !Path::new(BOOTED).exists() || agent.flaw().is_some() {
+    if !can_be_asked() || agent.flaw().is_some() {
         return None;
     }
     let name = unit_name(&agent.name);
