@@ -463,7 +463,10 @@ impl Answers {
 
     fn next_search(&self) -> Option<Instant> {
         let Search { due, running_since, not_before, .. } = self.search;
-        due.filter(|_| running_since.is_none()).map(|due| due.max(not_before))
+        if running_since.is_some() {
+            return None;
+        }
+        due.map(|due| due.max(not_before))
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {

@@ -111,7 +111,11 @@ impl Worker {
     /// The next task, unless one is in progress.
     pub(super) fn begin(&mut self, now: Instant) -> Option<(Arc<Server>, Task)> {
         self.drop_finished();
-        let work = self.queue.front_mut().filter(|_| self.doing.is_none())?;
+        if self.doing.is_some() {
+            return None;
+        }
+
+        let work = self.queue.front_mut()?;
         let task = work.tasks.pop_front()?;
 
         self.doing = Some(match task {
