@@ -597,7 +597,8 @@ fn restart_rolling(
 
 fn begin_hold(session: &mut Session, id: &str, period: &str, reason: &str) -> anyhow::Result<()> {
     let end = placement::after(admin_base::dates::Date::now(), period)?;
-    let user = nix::unistd::User::from_uid(nix::unistd::getuid()).ok().flatten();
+    let own = || nix::unistd::User::from_uid(nix::unistd::getuid()).ok().flatten();
+    let user = crm_host::person::behind_this_process().or_else(own);
     let user = user.map_or_else(|| "somebody".to_owned(), |user| user.name);
 
     for id in resource::untagged(&session.cib()?, &[id.to_owned()]) {

@@ -8,6 +8,7 @@
 mod boot;
 pub mod guard;
 mod listeners;
+pub mod person;
 mod unit_files;
 
 use std::io::ErrorKind;

@@ -16,7 +16,7 @@ pub(crate) fn changed(
     asked: Option<cib_store::Requested>,
 ) -> Fact {
     let asked = asked.map(|asked| Asked {
-        user: asked.who.user,
+        user: crate::author::name(&asked.who).to_owned(),
         client: asked.who.client,
         command: asked.who.command,
         operation: asked.operation.to_owned(),

@@ -21,6 +21,7 @@
 #![forbid(unsafe_code)]
 
 mod acl_filter;
+mod author;
 mod authorization;
 mod cib;
 mod clocks;
@@ -56,6 +57,7 @@ use crm_readiness::{Check, CheckId, Records, Requirement, Verdict};
 use membership_base::{Delivered, Guarantee, Incarnation, NodeId, View};
 use serde::{Deserialize, Serialize};
 
+pub use author::attribute_to;
 pub use authorization::Authorization;
 pub use crm_alerts::{Call as AlertCall, CallId as AlertCallId};
 pub use crm_controller::Load;

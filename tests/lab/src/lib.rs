@@ -213,6 +213,8 @@ impl LabBuilder {
     /// Creates the lab, with the hosts powered off and the client on.
     pub fn build(mut self) -> anyhow::Result<Lab> {
         ensure!(nix::unistd::geteuid().is_root(), "the lab needs root");
+        // The hosts would inherit the developer's login, and the records would name that person instead of root.
+        let _ = std::fs::write("/proc/thread-self/loginuid", u32::MAX.to_string());
         for program in systemd::PROGRAMS.iter().filter(|_| self.systemd) {
             ensure!(Path::new(program).exists(), "{program} is missing (packages systemd, dbus)");
         }

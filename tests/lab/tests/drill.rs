@@ -69,8 +69,9 @@ fn start_on(lab: LabBuilder) -> Cluster {
 
 /// The exit status and the report.
 fn drill(cluster: &Cluster, node: &str, options: &str) -> (String, Value) {
-    let script =
-        format!("systole drill --yes {options} >/run/drill.log 2>&1; echo $? >/run/drill.status");
+    let script = format!(
+        "SUDO_USER=nobody systole drill --yes {options} >/run/drill.log 2>&1; echo $? >/run/drill.status"
+    );
     cluster.sh(node, "rm -f /run/drill.status").unwrap();
     cluster.spawn(node, &["sh", "-c", &script]).unwrap();
 
@@ -133,6 +134,7 @@ fn the_gentle_drill_measures_what_another_client_sees() {
     let (status, report) = drill(&cluster, "node1", "--probe 'test -e /run/www.key'");
     assert_eq!((&*status, &report["verdict"]), ("0", &"passed".into()));
     Schema::read().check("drill report", &report);
+    assert_eq!(report["user"], "nobody", "it was begun through sudo");
     assert_as_before(&cluster, &configured);
 
     let answers = watch.answers();

@@ -38,7 +38,9 @@ fn changes_are_recorded_compared_and_undone() {
     let shown = cluster.must("node3", &format!("history show {made}"));
     assert!(shown.contains("passwd=****") && !shown.contains("s3cret"), "{shown}");
 
-    cluster.must("node1", "resource create two ocf:systole:dummy");
+    // Every node names the person who has used sudo.
+    cluster.sh("node1", "SUDO_USER=nobody systole resource create two ocf:systole:dummy").unwrap();
+    cluster.wait_says("node2", "history", "nobody by systole resource create on node1");
     cluster.must("node1", "constraint location one prefers node3=50");
     cluster.settle();
     let compared = cluster.must("node2", &format!("history compare {made}"));

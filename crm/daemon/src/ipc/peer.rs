@@ -44,6 +44,7 @@ pub(super) type Refusal = (i32, String);
 pub(super) struct PeerResolver {
     lookups: Arc<Semaphore>,
     commands: Arc<Semaphore>,
+    persons: Arc<Semaphore>,
 }
 
 impl PeerResolver {
@@ -51,6 +52,7 @@ impl PeerResolver {
         PeerResolver {
             lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)),
             commands: Arc::new(Semaphore::new(COMMANDS_MAX)),
+            persons: Arc::new(Semaphore::new(LOOKUPS_MAX)),
         }
     }
 
@@ -83,7 +85,22 @@ impl PeerResolver {
         let unknown = || (("unknown".to_owned(), String::new()), false);
         let ((client, command), may_be_agent) =
             within(&self.commands, COMMAND_TIME, read).await.unwrap_or_else(unknown);
-        Ok(Requester { user, groups, client, command, internal: false, may_be_agent })
+        let mut who = Requester { user, groups, client, command, internal: false, may_be_agent };
+
+        if uid == 0
+            && !may_be_agent
+            && let Some(person) = self.person_behind(pid).await
+        {
+            crm_node::attribute_to(&mut who, &person);
+        }
+        Ok(who)
+    }
+
+    /// Root is served without the name if the user database does not answer at once.
+    async fn person_behind(&self, pid: Option<i32>) -> Option<String> {
+        let process = format!("/proc/{}", pid?);
+        let look_up = move || crm_host::person::behind(Path::new(&process));
+        Some(within(&self.persons, COMMAND_TIME, look_up).await??.name)
     }
 
     /// A member of the cluster's group who logs in from another host, and the user's id.

@@ -15,7 +15,7 @@ use crm_procedures::orders;
 use membership_base::{Instant, NodeId};
 
 use super::Node;
-use crate::Message;
+use crate::{Message, author};
 
 /// Maximum length of an action's description, in bytes.
 const ACTION_MAX: usize = 500;
@@ -27,7 +27,7 @@ const NODES_MAX: usize = 64;
 /// The tag stays at the end, where drills look for it. Root is left out, so that the tools print what Pacemaker's do.
 pub(super) fn fence_client(who: &Requester, tag: Option<&str>) -> String {
     let program = tag.map_or(who.client.clone(), |tag| format!("{}.{tag}", who.client));
-    match who.user.as_str() {
+    match author::name(who) {
         "" | "root" => program,
         user => format!("{user} via {program}"),
     }
@@ -48,7 +48,7 @@ fn action<'a>(
 }
 
 fn by(who: &Requester, action: crm_history::Request) -> crm_history::Request {
-    let Requester { user, client, command, .. } = who.clone();
+    let Requester { user, client, command, .. } = author::named(who);
     crm_history::Request { user, client, command, ..action }
 }
 

@@ -233,8 +233,8 @@ impl Node {
                 Err(reason) => self.fail(id, exit::NOSUCH, &reason),
             },
             Request::FailResource { node, resource } => {
-                let reason =
-                    format!("Simulated failure, requested by {} ({})", who.client, who.user);
+                let user = crate::author::name(&who);
+                let reason = format!("Simulated failure, requested by {} ({user})", who.client);
                 self.fail_resource(id, &node, resource, reason);
             }
             Request::Info => {
@@ -304,7 +304,7 @@ impl Node {
             return self.fail(id, exit::NOSUCH, &reason);
         }
 
-        let client = format!("{} ({})", who.client, who.user);
+        let client = format!("{} ({})", who.client, crate::author::name(who));
         let incarnation = self.controller.incarnation(&target);
         self.fencer.handle(now, crm_fencer::Input::Confirm { target, incarnation, client });
         self.reply_when_delivered(id, Response::Done);

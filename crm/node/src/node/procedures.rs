@@ -14,7 +14,7 @@ use membership_base::Instant;
 use super::{Node, Originator};
 use crate::authorization::is_restricted;
 use crate::query::refusal;
-use crate::{Effect, cib};
+use crate::{Effect, author, cib};
 
 /// The client id of the requests that procedures make. Their replies are dropped.
 pub(super) const OWN_CLIENT: u64 = u64::MAX;
@@ -255,7 +255,14 @@ impl Node {
             return self.fail(client, exit::PROTOCOL, reason);
         }
 
-        match orders::execute(self.setup.workloads, self.cib(), self.local_time(now), &who, order) {
+        let author = author::named(&who);
+        match orders::execute(
+            self.setup.workloads,
+            self.cib(),
+            self.local_time(now),
+            &author,
+            order,
+        ) {
             Ok((operation, progress)) => {
                 // No ACL grants access to a record.
                 let who = Requester { internal: acl::required(&who), ..who };

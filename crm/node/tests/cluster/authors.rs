@@ -91,3 +91,13 @@ fn the_fencing_history_names_the_user() {
     };
     assert!(history.iter().any(|(record, _)| record.client == "ann via tool.drill"), "{history:?}");
 }
+
+#[test]
+fn the_person_behind_root_is_named_and_keeps_the_rights_of_root() {
+    let mut who = user("root");
+    crm_node::attribute_to(&mut who, "ann");
+
+    let expected =
+        [1, 2, 3].map(|node| format!("{node}: ann by tool on n2: asked to stop the daemon of n2"));
+    assert_eq!(started().recorded(who, Request::Shutdown), expected);
+}
