@@ -37,6 +37,7 @@ pub mod rules;
 pub mod secret_parameter;
 pub mod secrets;
 pub mod simulation;
+pub mod ssh;
 pub mod takeover;
 pub mod tickets;
 pub mod timeouts;

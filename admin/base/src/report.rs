@@ -22,6 +22,7 @@ use crate::connect::connect;
 use crate::dates::Date;
 use crate::error::ToolError;
 use crate::exit;
+use crate::ssh::{self, Login};
 
 /// Directory of scheduler inputs.
 const INPUTS: &str = "/var/lib/pacemaker/pengine";
@@ -198,31 +199,33 @@ impl Report<'_> {
 
     /// Fetches another node's data into `target`. Returns whether that succeeded.
     fn fetch(&self, node: &str, target: &Path, warn: &mut dyn FnMut(&str)) -> bool {
-        // ssh would take such a name as an option.
-        if node.starts_with('-') {
-            return false;
-        }
-
-        let shell =
-            self.options.remote_shell.unwrap_or("ssh -o BatchMode=yes -o ConnectTimeout=10");
-        let mut words = shell.split_whitespace();
-        let mut ssh = Command::new(words.next().unwrap_or("ssh"));
-        ssh.args(words);
-        if let Some(user) = self.options.remote_user {
-            ssh.args(["-l", user]);
-        }
+        let options = ssh::Options {
+            program: self.options.remote_shell,
+            user: self.options.remote_user,
+            // A member of the cluster's group can collect most of it.
+            needs_root: false,
+            ..ssh::Options::BATCH
+        };
+        let login = match Login::open(node, &options) {
+            Ok(login) => login,
+            Err(error) => {
+                warn(&error.to_string());
+                return false;
+            }
+        };
 
         let utc = |at| Date::from_epoch(i64::try_from(since_epoch(at)).unwrap_or(0)).text(true);
-        let times = format!("--from '{}' --to '{}'", utc(self.from), utc(self.to));
-        let mut command = format!("crm_report --single-node {times} --dest -");
+        let from = utc(self.from);
+        let to = utc(self.to);
+        let mut words =
+            vec!["crm_report", "--single-node", "--from", &from, "--to", &to, "--dest", "-"];
         for pattern in &self.options.secret_names {
-            command += &format!(" --sanitize '{}'", pattern.replace('\'', r"'\''"));
+            words.extend(["--sanitize", pattern]);
         }
-        ssh.arg(node).arg(command);
 
         let mut tar = Command::new("tar");
         tar.args(["-xz", "--strip-components=1", "--no-same-owner", "-f", "-", "-C"]).arg(target);
-        pipeline(ssh, tar, warn).unwrap_or(false)
+        pipeline(login.command(&words), tar, warn).unwrap_or(false)
     }
 
     /// Collects the local node's data.

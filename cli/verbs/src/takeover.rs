@@ -42,7 +42,7 @@ pub struct Args {
     /// Return to Pacemaker
     #[arg(long)]
     back: bool,
-    /// Handle all nodes, by logging in to the others as root with an ssh key
+    /// Handle all nodes, by logging in to the others with an ssh key, as root or with sudo
     #[arg(long)]
     ssh: bool,
     /// A package of the new stack; can be repeated (default: the packages in the node's repositories)

@@ -76,6 +76,7 @@ fn with_ssh(name: &str, directory: &Path) -> Cluster {
     let ssh = directory.join("ssh");
     let script = format!(
         "#!/bin/sh
+        [ $1 != -V ] || exit 0
         cd {}
         while [ $# -gt 2 ]; do shift; done
         echo \"$1 $2\" >request.new; mv request.new request

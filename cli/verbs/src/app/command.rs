@@ -153,15 +153,15 @@ pub(super) fn run(
         if node == info.name || options.here {
             return follow(session, &command);
         }
-        if let Some(host) = ssh::reach(&info, &node) {
-            return ssh::pass_on(&host, &command, session.force);
+        if let Some(login) = ssh::reach(&info, &node) {
+            return ssh::pass_on(&login, &command, session.force);
         }
     }
 
     if options.interactive || options.tty || has_input() {
         return Err(ErrorKind::Usage.error(format!(
             "nothing was run, because the command would not get its input or terminal. Run it as root, without \
-             --json, on {node} or on a node whose root can log in there with an ssh key; or add </dev/null"
+             --json, on {node} or on a node from which you or root can log in there with an ssh key; or add </dev/null"
         )));
     }
     command.streams = Streams::Relayed;

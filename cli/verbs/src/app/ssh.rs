@@ -1,44 +1,42 @@
 //! Passes `app exec` and `app run` on to the container's node, so that ssh carries the streams.
 
 use std::os::unix::process::CommandExt;
-use std::process::{Command as Process, Stdio};
+use std::process::Stdio;
+use std::time::Duration;
 
+use admin_base::ssh::{Login, Options};
 use admin_ops::workloads::application::{Command, Streams, Target};
 use anyhow::Context;
 use crm_api::Info;
 
 /// Every command waits for the timeout if a firewall drops ssh, so it is short.
-const OPTIONS: [&str; 4] =
-    ["-oBatchMode=yes", "-oConnectTimeout=2", "-oServerAliveInterval=20", "-oLogLevel=ERROR"];
+const OPTIONS: Options<'_> = Options { connect_timeout: Duration::from_secs(2), ..Options::BATCH };
 
-/// The address or name under which root can log in to a member without a prompt, if that has a release with streams.
-pub(super) fn reach(info: &Info, node: &str) -> Option<String> {
+/// A login to a member, under its address or its name, if that has a release with streams.
+pub(super) fn reach(info: &Info, node: &str) -> Option<Login> {
     let (id, ..) = info.nodes.iter().find(|(_, name, _)| name == node)?;
     let (_, config) = admin_ops::shared::corosync_conf::running_conf(info).ok()?;
     let address = config.nodes.iter().find(|known| known.id == *id)?.addresses.values().next()?;
 
-    let answers = |host: &&str| {
-        let mut ssh = Process::new("ssh");
-        ssh.args(OPTIONS).args(["-n", "--", host, "systole app exec --here --help"]);
-        ssh.stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .status()
-            .is_ok_and(|status| status.success())
-    };
-    [address.as_str(), node].into_iter().find(answers).map(str::to_owned)
+    let login =
+        [address.as_str(), node].into_iter().find_map(|host| Login::open(host, &OPTIONS).ok())?;
+
+    let mut help = login.command(&["systole", "app", "exec", "--here", "--help"]);
+    let status = help.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).status();
+    status.ok()?.success().then_some(login)
 }
 
 /// Replaces this process with ssh, and so returns only errors.
-pub(super) fn pass_on(host: &str, command: &Command<'_>, force: bool) -> anyhow::Result<i32> {
+pub(super) fn pass_on(login: &Login, command: &Command<'_>, force: bool) -> anyhow::Result<i32> {
     let mode = match command.streams {
         Streams::Attached { has_terminal: true, .. } => "-t",
         Streams::Attached { has_input: true, .. } => "-T",
         _ => "-nT",
     };
-    let quoted =
-        words(command, force).into_iter().map(|word| format!("'{}'", word.replace('\'', r"'\''")));
+    let words = words(command, force);
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
 
-    let error = Process::new("ssh").args(OPTIONS).args([mode, "--", host]).args(quoted).exec();
+    let error = login.command_with(&[mode], &words).exec();
     Err(error).context("cannot run ssh")
 }
 

@@ -1,10 +1,11 @@
 //! `systole cluster destroy`: undoes a setup.
 
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use admin_base::client::ABANDONED;
+use admin_base::ssh::{self, Login};
 use admin_bootstrap::host::{self, Host};
 use admin_bootstrap::{files, service};
 use admin_ops::shared::corosync_conf::CONF;
@@ -59,24 +60,29 @@ pub(super) fn run(verb: &Destroy, json: bool) -> anyhow::Result<()> {
     let mut others = other_nodes();
     let mut stopped = Vec::new();
     if verb.ssh {
-        others.retain(|(_, host)| !has_joined_another_cluster(host, json));
+        ssh::ensure_installed()?;
+        for other in &mut others {
+            other.log_in(json);
+        }
+        others.retain(|other| !has_joined_another_cluster(other, json));
         stopped = stop_everywhere(&others, verb.force, json)?;
     }
 
     let mut left = Vec::new();
-    for (id, other) in others {
-        if verb.ssh && destroy_on(&other, verb.force, json) {
+    for other in others {
+        if destroy_on(&other, verb.force, json) {
             continue;
         }
+        let OtherNode { id, host, .. } = other;
         if stopped.contains(&id) {
             note(
                 json,
                 &format!(
-                    "{other} was a member until now. If a resource failed to stop there, it has been fenced."
+                    "{host} was a member until now. If a resource failed to stop there, it has been fenced."
                 ),
             );
         }
-        left.push(other);
+        left.push(host);
     }
     leave(json)?;
 
@@ -96,22 +102,40 @@ pub(super) fn run(verb: &Destroy, json: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The id and the host name of each.
-fn other_nodes() -> Vec<(NodeId, String)> {
+struct OtherNode {
+    id: NodeId,
+    host: String,
+    /// `None` without `--ssh`, and if the login has failed.
+    login: Option<Login>,
+}
+
+impl OtherNode {
+    fn log_in(&mut self, json: bool) {
+        progress!(json, "Logging in to {}.", self.host);
+        match Login::open(&self.host, &ssh::Options::INTERACTIVE) {
+            Ok(login) => self.login = Some(login),
+            Err(error) => crate::warn(json, &error.to_string()),
+        }
+    }
+}
+
+fn other_nodes() -> Vec<OtherNode> {
     let Ok((_, config)) = files::read(Path::new(CONF)) else { return Vec::new() };
     let own = Host::here().find_node(&config).map(|node| node.id);
     let others = config.nodes.iter().filter(|node| Some(node.id) != own);
-    others.map(|node| (node.id, host::reachable_name(node))).collect()
+    others
+        .map(|node| OtherNode { id: node.id, host: host::reachable_name(node), login: None })
+        .collect()
 }
 
 /// Whether a host that this node lists has been set up anew since. This node's configuration may be outdated, and the
 /// other cluster is not ours to destroy.
-fn has_joined_another_cluster(host: &str, json: bool) -> bool {
+fn has_joined_another_cluster(other: &OtherNode, json: bool) -> bool {
     let Ok((_, own)) = files::read(Path::new(CONF)) else { return false };
 
     // A host that cannot be asked is reported when the destruction fails there.
-    let mut read = ssh(host, &format!("cat {CONF}"));
-    let Ok(output) = read.stdout(Stdio::piped()).stderr(Stdio::null()).output() else {
+    let OtherNode { host, login: Some(login), .. } = other else { return false };
+    let Ok(output) = login.command(&["cat", CONF]).output() else {
         return false;
     };
     let Ok(theirs) = membership_conf::parse(&String::from_utf8_lossy(&output.stdout)) else {
@@ -129,7 +153,7 @@ fn has_joined_another_cluster(host: &str, json: bool) -> bool {
 /// Stops the members of each partition together. If they left one by one, their resources would fail over, and the
 /// last one would lose quorum while it runs them all. Returns the members of this node's partition.
 fn stop_everywhere(
-    others: &[(NodeId, String)],
+    others: &[OtherNode],
     is_forced: bool,
     json: bool,
 ) -> anyhow::Result<Vec<NodeId>> {
@@ -140,11 +164,14 @@ fn stop_everywhere(
         return Ok(stopped);
     }
 
-    for (id, host) in others {
-        if !stopped.contains(id) {
+    for OtherNode { id, host, login } in others {
+        if let Some(login) = login
+            && !stopped.contains(id)
+        {
             // This fails where no daemon runs. Any other cause also fails the destruction there, which reports it.
-            progress!(json, "Logging in to {host}, to stop the cluster if it runs there.");
-            let _ = ssh(host, "systole cluster stop --all --force").stderr(Stdio::null()).status();
+            progress!(json, "Stopping the cluster on {host}, if it runs there.");
+            let mut stop = login.command(&["systole", "cluster", "stop", "--all", "--force"]);
+            let _ = stop.stdout(Stdio::null()).stderr(Stdio::null()).status();
         }
     }
     Ok(stopped)
@@ -167,17 +194,15 @@ fn stop_own_partition(json: bool) -> anyhow::Result<Vec<NodeId>> {
     Ok(members.map(|(id, ..)| id).collect())
 }
 
-fn destroy_on(host: &str, is_forced: bool, json: bool) -> bool {
-    progress!(json, "Logging in to {host}.");
-    let command =
-        if is_forced { "systole cluster destroy --force" } else { "systole cluster destroy" };
-    ssh(host, command).status().is_ok_and(|status| status.success())
-}
+fn destroy_on(other: &OtherNode, is_forced: bool, json: bool) -> bool {
+    let Some(login) = &other.login else { return false };
+    progress!(json, "Taking {} out of the cluster.", other.host);
 
-fn ssh(host: &str, command: &str) -> Command {
-    let mut ssh = Command::new("ssh");
-    ssh.args(["-o", "ConnectTimeout=10", "--", host, command]).stdout(Stdio::null());
-    ssh
+    let mut words = vec!["systole", "cluster", "destroy"];
+    if is_forced {
+        words.push("--force");
+    }
+    login.command(&words).stdout(Stdio::null()).status().is_ok_and(|status| status.success())
 }
 
 /// The resources of this host's cluster, apart from its fence devices.

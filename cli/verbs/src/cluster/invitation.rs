@@ -2,10 +2,11 @@
 
 use std::io::Write;
 use std::net::SocketAddr;
-use std::process::{Command, Stdio};
+use std::process::{ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
+use admin_base::ssh::{Login, Options};
 use admin_bootstrap::firewall::{self, Role};
 use admin_bootstrap::host::Host;
 use admin_bootstrap::invitation::{Channel, Invitation, TokenUses};
@@ -171,30 +172,34 @@ fn log_in(host: &str, command: &str, token: &str, json: bool) -> bool {
     const SSH_FAILED: i32 = 255;
 
     progress!(json, "Logging in to {host}.");
-    let out = if json { Stdio::null() } else { Stdio::inherit() };
-    let mut ssh = Command::new("ssh");
-    ssh.args(["-o", "ConnectTimeout=10", "--", host, command]).stdin(Stdio::piped()).stdout(out);
-    let done = ssh.spawn().and_then(|mut ssh| {
-        if let Some(mut stdin) = ssh.stdin.take() {
-            // A command that has failed early reads nothing.
-            let _ = writeln!(stdin, "{token}");
-        }
-        ssh.wait()
-    });
+    let reason = match enter_token(host, command, token, json) {
+        Ok(status) if status.success() => return true,
+        Ok(status) if status.code().is_some_and(|code| code != SSH_FAILED) => return false,
+        Ok(_) => "the connection has failed".to_owned(),
+        Err(error) => error.to_string(),
+    };
 
-    match done.ok().and_then(|status| status.code()) {
-        Some(0) => true,
-        Some(code) if code != SSH_FAILED => false,
-        _ => {
-            let text = format!(
-                "{host} could not be set up with ssh. Run '{command}' there as root, with the token\n  {token}"
-            );
-            if json {
-                note(json, &text);
-            } else {
-                errln!("{text}");
-            }
-            true
-        }
+    let text = format!(
+        "{host} could not be set up with ssh: {reason}.\nRun '{command}' there as root, with the token\n  {token}"
+    );
+    if json {
+        note(json, &text);
+    } else {
+        errln!("{text}");
     }
+    true
+}
+
+/// `command` has only plain words.
+fn enter_token(host: &str, command: &str, token: &str, json: bool) -> anyhow::Result<ExitStatus> {
+    let login = Login::open(host, &Options::INTERACTIVE)?;
+    let words: Vec<&str> = command.split(' ').collect();
+    let out = if json { Stdio::null() } else { Stdio::inherit() };
+
+    let mut ssh = login.command(&words).stdin(Stdio::piped()).stdout(out).spawn()?;
+    if let Some(mut stdin) = ssh.stdin.take() {
+        // A command that has failed early reads nothing.
+        let _ = writeln!(stdin, "{token}");
+    }
+    Ok(ssh.wait()?)
 }

@@ -141,6 +141,9 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
         bail!("--watchdog cannot be used: {watchdog_obstacle}");
     }
 
+    if verb.ssh {
+        admin_base::ssh::ensure_installed()?;
+    }
     preflight::check(&config, local_entry, witness.as_deref(), verb.ssh, json)?;
     let devices = fence_devices::resolve_bmcs(&devices, local_node)?;
 

@@ -2,8 +2,10 @@
 
 use std::fs::File;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
+use std::time::Duration;
 
+use admin_base::ssh::{Login, Options};
 use admin_bootstrap::host::{self, Host};
 use anyhow::{Context, anyhow, bail, ensure};
 
@@ -13,7 +15,7 @@ use super::program::{LONG, attempt, checked, output};
 use super::stack::Stack;
 use super::steps::Switch;
 
-const OPTIONS: [&str; 3] = ["-oBatchMode=yes", "-oConnectTimeout=30", "-oServerAliveInterval=20"];
+const OPTIONS: Options<'_> = Options { connect_timeout: Duration::from_secs(30), ..Options::BATCH };
 
 #[derive(Default)]
 pub(super) struct Peers(Vec<Peer>);
@@ -21,11 +23,11 @@ pub(super) struct Peers(Vec<Peer>);
 /// Another node, with temporary copies of this program and of the package files.
 struct Peer {
     name: String,
-    address: String,
+    login: Login,
     directory: String,
     /// The remote command, without its stage.
     words: Vec<String>,
-    timeout: std::time::Duration,
+    timeout: Duration,
 }
 
 impl Peers {
@@ -36,7 +38,7 @@ impl Peers {
         let connect = |node| {
             Peer::connect(node, switch).with_context(|| {
                 format!(
-                    "cannot use ssh to {}; set up a key for root, or run the command on each node without --ssh",
+                    "cannot prepare {} (without --ssh, you can run the command on each node)",
                     host::name(node)
                 )
             })
@@ -66,14 +68,14 @@ impl Peers {
 
 impl Peer {
     fn connect(node: &membership_conf::Node, switch: &Switch) -> anyhow::Result<Peer> {
-        let address = host::reachable_name(node);
+        let login = Login::open(&host::reachable_name(node), &OPTIONS)?;
         // Hardened hosts cannot execute programs in /tmp.
         let template = "/var/lib/systole-takeover.";
-        let made = output(&mut ssh(&address, &["mktemp", "-d", &format!("{template}XXXXXX")]), "")?;
+        let made = output(&mut login.command(&["mktemp", "-d", &format!("{template}XXXXXX")]), "")?;
         let directory = made.lines().rfind(|line| line.starts_with(template));
         let mut peer = Peer {
             name: host::name(node).to_owned(),
-            address,
+            login,
             directory: directory.context("mktemp did not name a directory")?.to_owned(),
             words: Vec::new(),
             timeout: LONG + switch.timeout,
@@ -98,7 +100,9 @@ impl Peer {
         let file = File::open(from).with_context(|| format!("cannot read {from}"))?;
         let limit = LONG.as_secs().to_string();
         let words = ["timeout", &limit, "sh", "-c", r#"cat >"$0" && chmod 700 "$0""#, &to];
-        let done = ssh(&self.address, &words)
+        let done = self
+            .login
+            .command(&words)
             .stdin(file)
             .stdout(Stdio::null())
             .stderr(Stdio::piped())
@@ -116,7 +120,7 @@ impl Peer {
     fn run(&self, stage: &str) -> anyhow::Result<Vec<Finding>> {
         let words: Vec<&str> =
             self.words.iter().map(String::as_str).chain(["--stage", stage]).collect();
-        let mut command = ssh(&self.address, &words);
+        let mut command = self.login.command(&words);
         let done = attempt(&mut command, "", self.timeout)?;
         for line in done.stderr.lines() {
             let message: serde_json::Value = serde_json::from_str(line).unwrap_or_default();
@@ -134,13 +138,6 @@ impl Peer {
 impl Drop for Peer {
     fn drop(&mut self) {
         // An unreachable node has been reported already.
-        let _ = output(&mut ssh(&self.address, &["rm", "-r", &self.directory]), "");
+        let _ = output(&mut self.login.command(&["rm", "-r", &self.directory]), "");
     }
-}
-
-fn ssh(address: &str, words: &[&str]) -> Command {
-    let mut command = Command::new("ssh");
-    let quoted = words.iter().map(|word| format!("'{}'", word.replace('\'', r"'\''")));
-    command.args(OPTIONS).args(["--", address]).args(quoted);
-    command
 }
