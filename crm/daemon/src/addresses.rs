@@ -57,7 +57,7 @@ pub(crate) fn may_have_vips(cib: &Doc) -> bool {
     resources.is_some_and(|all| all.descendants().any(|n| n.attr("type") == Some(AGENT)))
 }
 
-/// The addresses, with their parameters on this node.
+/// The addresses, with their parameters on this node. An unmanaged one has that meta-attribute too.
 pub(crate) fn configured(cib: &Arc<Doc>, node: &str) -> Vec<(String, Vec<(String, String)>)> {
     let now = Time::from_epoch(i64::try_from(wall_ms() / 1000).unwrap_or(i64::MAX));
     let model = Model::from_doc(cib, now);
@@ -75,21 +75,32 @@ pub(crate) fn configured(cib: &Arc<Doc>, node: &str) -> Vec<(String, Vec<(String
         own.attrs.unpack(&input, &mut attrs, &mut None);
     }
     let input = RuleInput { now: Some(now), node_attrs: Some(&attrs), ..RuleInput::default() };
-    let with_params = |def: &Arc<ResourceDef>| {
+    let with_params = |def: &ResourceDef, parents: &[&ResourceDef]| {
         let mut params = Attrs::new();
         def.params.unpack(&input, &mut params, &mut None);
+
+        let mut meta = Attrs::new();
+        let lineage = parents.iter().copied().chain([def]).rev();
+        for blocks in lineage.map(|def| &def.meta).chain([&model.rsc_defaults]) {
+            blocks.unpack(&input, &mut meta, &mut None);
+        }
+        if meta.get("is-managed").and_then(cib_model::parse_bool) == Some(false) {
+            params.set("CRM_meta_is_managed", "false");
+        }
         (def.id.to_string(), params.iter().map(|(n, v)| (n.to_string(), v.to_string())).collect())
     };
 
     let mut found = Vec::new();
-    let mut unvisited: Vec<&Arc<ResourceDef>> = model.resources.iter().collect();
-    while let Some(def) = unvisited.pop() {
+    let mut unvisited: Vec<(&ResourceDef, Vec<&ResourceDef>)> =
+        model.resources.iter().map(|def| (&**def, Vec::new())).collect();
+    while let Some((def, mut parents)) = unvisited.pop() {
         if (def.provider.as_deref(), def.agent.as_deref()) == (Some(PROVIDER), Some(AGENT)) {
-            found.push(with_params(def));
+            found.push(with_params(def, &parents));
         }
         // A bundle's primitive has the network of its container.
         if !matches!(def.kind, ResourceKind::Bundle) {
-            unvisited.extend(&def.children);
+            parents.push(def);
+            unvisited.extend(def.children.iter().map(|child| (&**child, parents.clone())));
         }
     }
     found

@@ -8,12 +8,14 @@ mod frame;
 mod gateway;
 pub(crate) mod own;
 mod place;
+mod tenure;
 mod tickle;
 pub(crate) mod watch;
 
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
+use cib_model::agent_log::WARNING;
 use cib_model::not_ready::{CHECK, Lack};
 use nix::libc;
 use resource_agents_netlink::{
@@ -27,13 +29,15 @@ use binding::Binding;
 use config::{Broadcast, Config, address};
 use own::Record;
 use place::{AddressSpec, Placement};
+use tenure::{Tenure, TenureFiles};
 
 pub(crate) const METADATA: Metadata = Metadata {
     name: "vip",
     short: "An IPv4 or IPv6 address that moves between hosts",
     long: "Adds an address to a network interface, announces it (gratuitous ARP or unsolicited neighbour \
-        advertisement, repeated in the background), and monitors its presence. If no interface is \
-        specified, the one in the address's network is used. The cluster moves the address away from a \
+        advertisement, repeated in the background), and monitors its presence. If a network manager \
+        removes it, the monitor puts it back. If no interface is specified, \
+        the one in the address's network is used. The cluster moves the address away from a \
         node whose interface has no carrier, if another node can host it. A node's own address is \
         rejected, and never removed.",
     parameters: &[
@@ -166,6 +170,9 @@ const LABEL_BYTES_MAX: usize = 15;
 /// How long a start waits before it fails for lack of an interface. The other nodes report meanwhile whether they have
 /// one for an address that has just changed, so that the failure moves no primary in vain.
 const REPORT_TIME: std::time::Duration = std::time::Duration::from_secs(1);
+/// How long a network manager may take to give an interface its own address back, which can involve DHCP.
+const RECONFIGURATION_TIME: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
     if matches!(action, "monitor" | "stop") {
@@ -232,6 +239,11 @@ impl Network {
         Ok(())
     }
 
+    /// Whether the host has another address in the network of this one.
+    fn shares_network(&self, wanted: &AddressSpec) -> bool {
+        place::by_network(wanted, &self.links, &self.addresses).is_some()
+    }
+
     fn find_place(&mut self, wanted: &AddressSpec) -> Result<Placement, Failure> {
         // Listing the routes takes seconds on a router.
         if let Some(place) = place::by_network(wanted, &self.links, &self.addresses) {
@@ -263,7 +275,7 @@ fn start(context: &Context, config: &Config) -> Result<(), Failure> {
     if let Some((link, address)) = network.holders(context, &config.wanted).into_iter().next() {
         refuse_if_unusable(&link, &address)?;
         make_addresses_independent(&mut network.netlink, &link, ip);
-        remember(context, &config.wanted, &link);
+        remember(context, &config.wanted, &link, &network);
         announce(config, &link);
         return Ok(());
     }
@@ -271,13 +283,21 @@ fn start(context: &Context, config: &Config) -> Result<(), Failure> {
         std::thread::sleep(REPORT_TIME);
         network = Network::read()?;
     }
+    let place = add(context, config, &mut network)?;
+    eprintln!("{ip}/{} is now on {}", place.prefix_len, place.link.name);
+    Ok(())
+}
+
+/// Adds the address, and announces it.
+fn add(context: &Context, config: &Config, network: &mut Network) -> Result<Placement, Failure> {
+    let ip = config.wanted.ip;
     let place = network.find_usable_place(&config.wanted)?;
     if !config.conflict_wait.is_zero() {
         refuse_if_owned(config, &place.link)?;
     }
     let new = new_address(config, &place)?;
     make_addresses_independent(&mut network.netlink, &place.link, ip);
-    remember(context, &config.wanted, &place.link);
+    remember(context, &config.wanted, &place.link, network);
     match network.netlink.add_address(&new) {
         Ok(()) => {}
         Err(error) if error.errno() == Some(libc::EEXIST) => {}
@@ -294,9 +314,8 @@ fn start(context: &Context, config: &Config) -> Result<(), Failure> {
     if ip.is_ipv6() && !config.nodad && place.link.carrier {
         wait_until_usable(context, config)?;
     }
-    eprintln!("{ip}/{} is now on {}", place.prefix_len, place.link.name);
     announce(config, &place.link);
-    Ok(())
+    Ok(place)
 }
 
 fn new_address(config: &Config, place: &Placement) -> Result<NewAddress, Failure> {
@@ -411,6 +430,8 @@ fn announce(config: &Config, link: &Link) {
 }
 
 fn stop(context: &Context, wanted: &AddressSpec) -> Result<(), Failure> {
+    TenureFiles::of(context, wanted).end();
+
     let mut network = Network::read()?;
     let holders = network.holders(context, wanted);
     if holders.is_empty() {
@@ -438,14 +459,16 @@ fn stop(context: &Context, wanted: &AddressSpec) -> Result<(), Failure> {
 }
 
 /// Records that the resource is active on this interface. The daemon announces only such addresses.
-fn remember(context: &Context, wanted: &AddressSpec, link: &Link) {
+fn remember(context: &Context, wanted: &AddressSpec, link: &Link, network: &Network) {
     Record::of(context, wanted.ip).create();
+    TenureFiles::of(context, wanted).begin_or_continue(link.index, network.shares_network(wanted));
     if let Some(binding) = Binding::of(context, wanted) {
         binding.set(link);
     }
 }
 
 fn forget(context: &Context, wanted: &AddressSpec, network: &Network) {
+    TenureFiles::of(context, wanted).end();
     if let Some(binding) = Binding::of(context, wanted) {
         binding.remove();
     }
@@ -483,15 +506,66 @@ fn monitor(context: &Context, wanted: &AddressSpec) -> Result<(), Failure> {
             forget(context, wanted, &network);
             return Err(Failure::answer(ExitCode::NotRunning));
         }
-        let reason = format!("{} is not on any interface", wanted.ip);
-        let lack = network.find_usable_place(wanted).err().and_then(|failure| failure.lack);
-        return Err(Failure { lack, ..Failure::new(ExitCode::NotRunning, reason) });
+        return restore(context, wanted).map_err(|reason| {
+            TenureFiles::of(context, wanted).end();
+            let place = Network::read().and_then(|mut network| network.find_usable_place(wanted));
+            let lack = place.err().and_then(|failure| failure.lack);
+            let reason = format!("{} {reason}", wanted.ip);
+            Failure { lack, ..Failure::new(ExitCode::NotRunning, reason) }
+        });
     };
     refuse_if_own(own::reason(context, wanted, &mut network))?;
-    remember(context, wanted, link);
+    remember(context, wanted, link, &network);
     // A missing carrier is not a failure: a restart would not help, and would need a cleanup. The
     // daemon reports it for all nodes (`watch.rs`).
     refuse_if_unusable(link, address)
+}
+
+/// Puts back an address that has vanished. The error completes a sentence that begins with the address.
+fn restore(context: &Context, wanted: &AddressSpec) -> Result<(), String> {
+    let tenure = TenureFiles::of(context, wanted).claim_restoration()?;
+
+    let put_back = || {
+        let config = Config::of(context)?;
+        let mut network = await_reconfiguration(context, wanted, &tenure)?;
+        add(context, &config, &mut network)
+    };
+    match put_back() {
+        Ok(Placement { link, .. }) => {
+            eprintln!(
+                "{WARNING}{} was removed from {}, and has been put back",
+                wanted.ip, link.name
+            );
+            Ok(())
+        }
+        Err(failure) => Err(format!("was removed: {}", failure.reason.unwrap_or_default())),
+    }
+}
+
+/// A network manager may remove the host's own address too, and add it again. Until then the interface cannot be found
+/// by its network, and the virtual address would become its primary one.
+fn await_reconfiguration(
+    context: &Context,
+    wanted: &AddressSpec,
+    tenure: &Tenure,
+) -> Result<Network, Failure> {
+    let deadline = Instant::now() + RECONFIGURATION_TIME.min(context.timeout() / 2);
+    loop {
+        let mut network = Network::read()?;
+        let is_ready = if tenure.shares_network {
+            network.shares_network(wanted)
+        } else {
+            network.find_place(wanted).is_ok()
+        };
+        // An address whose link is lost has to move, and its stop would wait for this monitor.
+        let has_link =
+            network.links.iter().any(|link| link.index == tenure.link && link.up && link.carrier);
+
+        if is_ready || !has_link || Instant::now() >= deadline {
+            return Ok(network);
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
 }
 
 fn validate(context: &Context, config: &Config) -> Result<(), Failure> {

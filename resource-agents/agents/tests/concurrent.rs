@@ -70,3 +70,36 @@ fn processes_and_state_files_are_independent() {
         churn(&sh, &agent, &format!(r"ls /run/{name} | tr -dc '0-9\n'"));
     }
 }
+
+#[test]
+#[ignore = "needs root and iproute2"]
+fn a_monitor_puts_a_removed_address_back_unless_it_keeps_vanishing() {
+    let directory = tempfile::tempdir().unwrap();
+    let sh = host(&directory);
+    let vip = format!("OCF_RESKEY_ip=10.91.0.100 OCF_RESKEY_CRM_meta_interval=1000 {AGENT} vip");
+    let monitor = || sh(&format!("{vip} monitor 2>&1; echo status $?"));
+    let addresses = || sh("ip -4 -o address show to 10.91.0.0/24 | grep -o '10[.0-9]*/24' | xargs");
+    let add_own = "ip address add 10.91.0.1/24 dev eth0";
+
+    sh(add_own);
+    assert!(monitor().ends_with("status 7\n"), "it has not been started");
+    sh(&format!("{vip} start"));
+
+    // A network manager removes all addresses, and takes a moment to add the host's own.
+    let said = sh(&format!(
+        "ip -4 address flush dev eth0; (sleep 1; {add_own}) & {vip} monitor 2>&1; wait"
+    ));
+    assert!(said.contains("has been put back"), "{said}");
+    assert_eq!(addresses(), "10.91.0.1/24 10.91.0.100/24\n");
+
+    let mut results = (0..20).map(|_| {
+        sh("ip address del 10.91.0.100/24 dev eth0");
+        monitor()
+    });
+    let failure = results.find(|said| !said.ends_with("status 0\n")).unwrap();
+    assert!(failure.contains("was removed more than 8 times"), "{failure}");
+
+    sh(&format!("{vip} start; {vip} stop"));
+    assert!(monitor().ends_with("status 7\n"), "it has been stopped");
+    assert_eq!(addresses(), "10.91.0.1/24\n");
+}

@@ -91,10 +91,22 @@ fn a_lost_address_is_recovered_long_before_its_monitor_is_due() {
     cluster.wait("both addresses are there", || home(VIP).is_some() && home(SIDE).is_some());
     cluster.settle();
 
-    // The address is removed manually.
+    // A network manager removes the address. Nothing fails, so nothing that depends on it restarts.
     let node = home(VIP).unwrap();
-    cluster.sh(&node, &format!("ip address del {VIP}/24 dev eth0")).unwrap();
+    let remove = format!("ip address del {VIP}/24 dev eth0");
+    let failures = || cluster.json(&node, "status").unwrap()["failures"].to_string();
+    cluster.sh(&node, &remove).unwrap();
     cluster.wait("it is added again", || home(VIP).is_some());
+    cluster.settle();
+    assert_eq!(failures(), "[]");
+
+    // The operator may move an unmanaged address by hand.
+    cluster.must(&node, "resource unmanage vip");
+    let is_known = "ls /run/resource-agents/vip-*.unmanaged";
+    cluster.wait("the agent can know", || cluster.sh(&node, is_known).is_ok());
+    cluster.sh(&node, &remove).unwrap();
+    cluster.wait_says(&node, "status", "vip is not running");
+    assert_eq!(home(VIP), None);
 
     // The address's interface goes down, so it cannot be restarted there.
     let node = home(SIDE).unwrap();

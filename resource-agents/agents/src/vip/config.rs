@@ -26,6 +26,8 @@ pub(super) struct Config {
     pub(super) follow_carrier: bool,
     pub(super) gateway: Gateway,
     pub(super) tickle: bool,
+    /// Only current in the daemon; see [`super::tenure`].
+    pub(super) is_managed: bool,
 }
 
 /// The host to ping to verify a node's network.
@@ -99,6 +101,7 @@ impl Config {
             follow_carrier: context.flag("follow_carrier")?,
             gateway: gateway(context)?,
             tickle: context.flag("tickle")?,
+            is_managed: context.variable("OCF_RESKEY_CRM_meta_is_managed") != Some("false"),
         })
         .and_then(|config| {
             if config.announcements > ANNOUNCEMENTS_MAX {

@@ -22,6 +22,7 @@ use super::config::Config;
 use super::connection_cache::ConnectionCache;
 use super::gateway::{Ping, Target};
 use super::own::{Record, default_context};
+use super::tenure::TenureFiles;
 use super::{METADATA, announce, tickle};
 use crate::ocf::Context;
 use machine::{Action, Snapshot, Watched};
@@ -65,6 +66,7 @@ struct Inbox {
 pub struct Watcher {
     inbox: Arc<Mutex<Inbox>>,
     wake: SyncSender<()>,
+    warn: fn(&str),
 }
 
 fn lock(inbox: &Mutex<Inbox>) -> MutexGuard<'_, Inbox> {
@@ -82,7 +84,7 @@ impl Watcher {
         warn: fn(&str),
     ) -> io::Result<(Watcher, impl FnOnce() + Send)> {
         let (wake, woken) = sync_channel(1);
-        let watcher = Watcher { inbox: Arc::default(), wake };
+        let watcher = Watcher { inbox: Arc::default(), wake, warn };
         let mut changes = Changes::open().map_err(io::Error::other)?;
         let events = watcher.clone();
         thread::Builder::new().name("systole-links".to_owned()).spawn(move || {
@@ -115,6 +117,15 @@ impl Watcher {
             Some((id, Config::of(&Context::new(variables.collect(), "monitor", &METADATA)).ok()?))
         };
         let configs: BTreeMap<String, Config> = resources.into_iter().filter_map(config).collect();
+
+        let context = default_context();
+        for (id, config) in &configs {
+            let files = TenureFiles::of(&context, &config.wanted);
+            if let Err(error) = files.set_managed(config.is_managed) {
+                (self.warn)(&format!("cannot record whether {id} is managed: {error}"));
+            }
+        }
+
         self.update_inbox(|inbox| {
             let tickled = configs.iter().filter(|(_, config)| config.tickle);
             let mut before = std::mem::take(&mut inbox.connections);
