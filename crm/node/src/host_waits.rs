@@ -98,6 +98,9 @@ impl HostWaits {
                     wait.phase = Phase::Pausing { until: now + PAUSE_MIN * (1 << wait.relapses) };
                 }
             }
+            // The condition has passed before the first check. The failure is still on record, so the checks go on.
+            ("start" | "promote", Status::Done, code::OK)
+                if matches!(wait.phase, Phase::Pausing { .. } | Phase::Checking) => {}
             // The recovery is still to come, or has already happened.
             ("monitor" | "notify", ..)
             | ("demote", Status::Done, code::OK)

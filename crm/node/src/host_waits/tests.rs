@@ -52,6 +52,16 @@ fn the_failure_stays_until_a_check_passes() {
 }
 
 #[test]
+fn the_failure_is_cleared_although_the_recovery_was_faster_than_the_check() {
+    let mut waits = HostWaits::default();
+    fail_and_stop(&mut waits, START, code::OK);
+    for action in ["start", "promote"] {
+        waits.ended(START, "a", &operation(action), &Outcome::done(code::OK));
+    }
+    assert!(answer(&mut waits, code::OK, true).1);
+}
+
+#[test]
 fn relapses_back_off() {
     let mut waits = HostWaits::default();
     let mut now = START;
