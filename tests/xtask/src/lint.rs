@@ -11,8 +11,9 @@ const ACTIONLINT_VERSION: &str = "1.7";
 const WORKFLOWS: [&str; 2] = [".github/workflows/ci.yml", ".github/workflows/release.yml"];
 
 /// The shell scripts that are linted.
-const SCRIPTS: [&str; 29] = [
+const SCRIPTS: [&str; 30] = [
     ".ci/run",
+    "cli/systole/package/await-predecessors",
     "cli/systole/package/follow-daemon",
     "cli/systole/package/guard-leftovers",
     "cli/systole/package/old-names",

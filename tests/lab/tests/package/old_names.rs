@@ -1,5 +1,7 @@
 //! The units `pacemaker` and `corosync` on a host with the package.
 
+use std::time::Duration;
+
 use tests_lab::{Cluster, Lab};
 
 use super::{boot, daemon, debs, install};
@@ -133,6 +135,35 @@ fn health_reports_a_node_that_does_not_start_at_boot_unless_that_is_chosen() {
     // The remedy has taken effect when its command returns.
     let said = run(&cluster, "systole cluster enable; systole health --json; true");
     assert!(!said.contains("not-started-at-boot"), "{said}");
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_unit_that_is_ordered_before_pacemaker_starts_before_the_daemon_and_stops_after_it() {
+    let cluster = configured("ordering");
+    for (name, after) in [("storage", ""), ("locks", "corosync.service")] {
+        let unit = format!(
+            "[Unit]\nBefore=pacemaker.service\nAfter={after}\n[Service]\nType=oneshot\nRemainAfterExit=yes\n\
+             ExecStart=sh -c 'until test -e /run/go; do sleep 0.1; done'\n\
+             ExecStop=sh -c 'systemctl is-active systole >/run/{name}.seen; true'"
+        );
+        run(&cluster, &format!("cat >/etc/systemd/system/{name}.service <<'END'\n{unit}\nEND"));
+    }
+    run(&cluster, "systemctl daemon-reload");
+
+    run(&cluster, "systemctl start --no-block storage");
+    run(&cluster, "systemctl start --no-block systole locks");
+    let is_waiting = "systemctl is-active systole-predecessors | grep -x activating";
+    cluster.wait("the daemon waits", || cluster.sh("node1", is_waiting).is_ok());
+    cluster
+        .stays(Duration::from_secs(2), "it does not start", || daemon(&cluster, "node1") == "0\n");
+
+    // The second unit waits for the daemon under Corosync's name, so the daemon must not wait for it.
+    run(&cluster, "touch /run/go");
+    wait_all_are(&cluster, "active");
+
+    run(&cluster, "systemctl stop systole storage");
+    assert_eq!(run(&cluster, "cat /run/storage.seen"), "inactive\n");
 }
 
 /// Turns the package into one with the units of release 0.5.0, whose old names were aliases.

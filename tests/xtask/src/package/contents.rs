@@ -96,7 +96,7 @@ pub(super) const PACKAGES: [Package; 3] = [
 ];
 
 /// Additional files of all packages that contain the tools.
-pub(super) const FILES: [File; 13] = [
+pub(super) const FILES: [File; 14] = [
     ("etc/apt/apt.conf.d/01autoremove-systole", "cli/systole/package/apt.conf"),
     ("etc/logrotate.d/pacemaker", "cli/systole/logrotate/systole"),
     ("etc/needrestart/conf.d/systole.conf", "cli/systole/package/needrestart.conf"),
@@ -104,6 +104,10 @@ pub(super) const FILES: [File; 13] = [
     ("usr/lib/firewalld/services/systole-witness.xml", "cli/systole/package/firewalld-witness.xml"),
     ("usr/lib/systemd/system/sbd.service.d/systole.conf", "cli/systole/package/beside.conf"),
     ("usr/lib/systemd/system/systole.service", "cli/systole/systemd/systole.service"),
+    (
+        "usr/lib/systemd/system/systole-predecessors.service",
+        "cli/systole/systemd/systole-predecessors.service",
+    ),
     ("usr/lib/systemd/system/systole-remote.service", "cli/systole/systemd/systole-remote.service"),
     (
         "usr/lib/systemd/system/systole-witness.service",
@@ -115,8 +119,8 @@ pub(super) const FILES: [File; 13] = [
     ("usr/share/systole/sos.py", "cli/systole/package/sos.py"),
 ];
 /// The scripts in [`super::SOURCES`] that all packages with the tools have in `usr/libexec/systole`.
-pub(super) const HELPERS: [&str; 4] =
-    ["follow-daemon", "guard-leftovers", "old-names", "refuse-replacement"];
+pub(super) const HELPERS: [&str; 5] =
+    ["await-predecessors", "follow-daemon", "guard-leftovers", "old-names", "refuse-replacement"];
 /// Where sos looks for plugins, and the link's target.
 pub(super) const SOS_PLUGIN: (&str, &str) = (
     "usr/lib/python3/dist-packages/sos/report/plugins/systole.py",
