@@ -200,6 +200,12 @@ fn services_find_each_other_and_keep_their_data() {
     shop.follow("node1", "iptables -t nat -F");
     shop.wait("the port is forwarded again", || shop.get(([10, 77, 0, 1], 8080).into()).is_ok());
 
+    // One that keeps the ports still removes the rules of the application's own network.
+    shop.follow("node1", "iptables -F FORWARD");
+    let forwarding = || shop.follow("node1", "iptables -S FORWARD");
+    shop.wait("the network's rules are back", || forwarding().contains(" -j "));
+    shop.wait("web reaches db again", || can_reach("web", "db:5432").is_some());
+
     let id_of_web = || shop.follow("node1", "podman ps --quiet --filter name=shop-web");
     let before = id_of_web();
     assert_fails(

@@ -19,6 +19,7 @@ mod creation;
 mod data_copy;
 mod dependents;
 mod exits;
+mod firewall;
 mod handover;
 mod health;
 mod host;
@@ -289,6 +290,7 @@ fn clean_up(context: &Context, config: &Config) {
     inheritance::forget(config);
     // The file is absent after a failed start.
     let _ = std::fs::remove_file(&config.started_mark);
+    firewall::forget(config);
 }
 
 /// The exit reason for a container that has ended.
@@ -345,7 +347,7 @@ fn monitor(context: &Context, config: &Config) -> Result<(), Failure> {
                 ocf::name_process(pid);
             }
             if !context.is_probe() {
-                ports::restore_forwarding(config);
+                firewall::restore_rules(config, pid);
             }
             check_health(&instance, config, pid)
         }

@@ -18,7 +18,7 @@ const AARDVARK: [&str; 4] = [
 ];
 
 /// What the runtime knows of a network; `None` if it does not exist.
-fn inspect(command: &Command, name: &str) -> Option<serde_json::Value> {
+pub(super) fn inspect(command: &Command, name: &str) -> Option<serde_json::Value> {
     let output = command.call_successfully(&["network", "inspect", name]).ok()?;
     find_named(&output, name)
 }

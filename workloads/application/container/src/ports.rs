@@ -1,24 +1,13 @@
-//! Published ports: lets the runtime bind them to a floating address, and restores their forwarding.
+//! Published ports: lets the runtime bind them to a floating address.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;
 use std::net::IpAddr;
-use std::process::Command as Process;
 
-use cib_model::agent_log::WARNING;
 use cib_model::container::RunOptions;
 
 use super::config::Config;
-
-/// A hung engine must not make the monitor time out.
-const RELOAD_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
-
-/// The commands that print the rules of Podman's firewall drivers.
-const LISTINGS: [&[&str]; 3] = [
-    &["iptables-save", "-t", "nat"],
-    &["ip6tables-save", "-t", "nat"],
-    &["nft", "list", "ruleset"],
-];
 
 /// While this exists, sockets can be bound to addresses that the host does not have.
 pub(super) struct BindingPermit {
@@ -56,83 +45,14 @@ fn set(setting: &str, value: &str) -> std::io::Result<()> {
     File::options().write(true).open(setting)?.write_all(value.as_bytes())
 }
 
-/// A reload of the firewall removes the rules for Podman's ports. Docker needs no help: its proxy process keeps
-/// serving them.
-///
-/// A failure is only logged: a container in an unusual network may need no such rules.
-pub(super) fn restore_forwarding(config: &Config) {
-    let Some(port) = first_host_port(config) else { return };
-    let Ok(command) = config.command() else { return };
-    if !command.has_quirk(|engine| engine.loses_ports_on_firewall_reload) {
-        return;
-    }
-    if is_forwarded(port) != Some(false) {
-        return;
-    }
-
-    let name = &config.name;
-    match command.within(RELOAD_TIMEOUT).call_successfully(&["network", "reload", name]) {
-        Ok(_) if is_forwarded(port) == Some(true) => {
-            eprintln!(
-                "{WARNING}the firewall had lost the rules for the published ports of {name}; they are restored"
-            );
-        }
-        Ok(_) => eprintln!("no firewall rule forwards the published port {port} of {name}"),
-        Err(failure) => eprintln!("{}", failure.reason.unwrap_or_default()),
-    }
-}
-
-fn first_host_port(config: &Config) -> Option<u16> {
+/// The published ports that have a fixed number on the host.
+pub(super) fn host_ports(config: &Config) -> Vec<u16> {
     let options = RunOptions::parse(&config.run_opts);
-    if config.network.iter().chain(&options.networks).any(|network| network == "host") {
-        return None;
-    }
+    let ports = config.ports.iter().chain(&options.ports);
+    let numbers: BTreeSet<u16> =
+        ports.filter_map(|port| port.rsplit(':').nth(1)?.parse().ok()).collect();
 
-    let mut ports = config.ports.iter().chain(&options.ports);
-    ports.find_map(|port| port.rsplit(':').nth(1)?.parse().ok())
-}
-
-/// `None` if no command could list the rules.
-fn is_forwarded(port: u16) -> Option<bool> {
-    let mut found = None;
-    for words in LISTINGS {
-        let Ok(output) = common_fs::bounded::output(Process::new(words[0]).args(&words[1..]))
-        else {
-            continue;
-        };
-        if output.status.success() && forwards(&String::from_utf8_lossy(&output.stdout), port) {
-            return Some(true);
-        }
-        found = found.or(output.status.success().then_some(false));
-    }
-    found
-}
-
-fn forwards(rules: &str, port: u16) -> bool {
-    let port = port.to_string();
-    let mut translations = rules.lines().filter(|rule| rule.to_lowercase().contains("dnat"));
-    translations.any(|rule| {
-        let mut words =
-            rule.split([' ', ':', '-', ',']).skip_while(|word| !word.starts_with("dport"));
-        words.nth(1) == Some(&port)
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_translation_of_the_port_counts() {
-        assert!(forwards(
-            "-A NETAVARK-DN-1D87 -p tcp -m tcp --dport 8080 -j DNAT --to-destination 10.89.0.2:80",
-            8080
-        ));
-        assert!(forwards("\t\ttcp dport 8080 dnat ip to 10.89.0.2:80", 8080));
-        assert!(!forwards(
-            "-A CNI-DN-1 -p tcp -m tcp --dport 80 -j DNAT --to-destination 10.89.0.2:8080",
-            8080
-        ));
-        assert!(!forwards("\t\ttcp dport 8080 accept", 8080));
-    }
+    // Podman joins consecutive ports into a range, whose rule names only its ends.
+    let begins_range = |port: &u16| *port > 0 && !numbers.contains(&(port - 1));
+    numbers.iter().copied().filter(begins_range).collect()
 }

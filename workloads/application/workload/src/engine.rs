@@ -21,8 +21,8 @@ pub struct Quirks {
     pub has_separate_dns_server: bool,
     /// A container that is created again gets the next address of its network, instead of the lowest free one.
     pub rotates_addresses: bool,
-    /// Published ports depend on firewall rules alone, so a reload of the firewall closes them.
-    pub loses_ports_on_firewall_reload: bool,
+    /// Networks and published ports depend on firewall rules, which nothing adds again after a reload of the firewall.
+    pub loses_rules_on_firewall_reload: bool,
     /// Only its daemon knows which registries lack TLS, so a command that asks one by itself needs `--insecure`.
     pub has_insecure_registries_in_daemon: bool,
     /// Where it keeps its volumes by default.
@@ -42,7 +42,7 @@ const PODMAN: Quirks = Quirks {
     has_docker_socket: false,
     has_separate_dns_server: true,
     rotates_addresses: true,
-    loses_ports_on_firewall_reload: true,
+    loses_rules_on_firewall_reload: true,
     has_insecure_registries_in_daemon: false,
     volume_directory: "/var/lib/containers/storage/volumes",
     rootless_volume_directory: ".local/share/containers/storage/volumes",
@@ -57,7 +57,7 @@ const DOCKER: Quirks = Quirks {
     has_docker_socket: true,
     has_separate_dns_server: false,
     rotates_addresses: false,
-    loses_ports_on_firewall_reload: false,
+    loses_rules_on_firewall_reload: false,
     has_insecure_registries_in_daemon: true,
     volume_directory: "/var/lib/docker/volumes",
     rootless_volume_directory: ".local/share/docker/volumes",
