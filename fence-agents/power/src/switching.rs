@@ -49,7 +49,7 @@ const REJOIN_TIME: Duration = Duration::from_secs(2);
 pub enum Power {
     On,
     Off,
-    /// On its way to off.
+    /// On its way to off or to on. The host may have power.
     Changing,
     /// The device responds, but reports no state.
     Unknown,

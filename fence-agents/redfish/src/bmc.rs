@@ -18,6 +18,8 @@ pub(crate) struct Bmc {
     system: Option<String>,
     plug: Option<String>,
     is_mapped: bool,
+    /// The task of the latest command, and the state that it should reach.
+    task: Option<(String, Power)>,
 }
 
 impl Bmc {
@@ -25,7 +27,7 @@ impl Bmc {
     pub(crate) fn new(options: Options, limits: Limits, password: &[u8]) -> Result<Bmc, String> {
         let client = Client::new(&options, limits, password)?;
         let Options { root, system, plug, is_mapped, .. } = options;
-        Ok(Bmc { client, root, system, plug, is_mapped })
+        Ok(Bmc { client, root, system, plug, is_mapped, task: None })
     }
 
     fn uri(&mut self) -> Result<String, Error> {
@@ -35,7 +37,7 @@ impl Bmc {
         let root = self.client.get(&self.root)?;
         let usual = || format!("{}/Systems", self.root.trim_end_matches('/'));
         let systems = link(&root, "Systems").map_or_else(usual, str::to_owned);
-        let systems = self.client.get(&systems)?;
+        let systems = self.client.get_collection(&systems)?;
         let uri = match choose(&systems, self.plug.as_deref(), self.is_mapped) {
             Err(unclear @ Error::AmbiguousSystem { .. }) if !self.is_mapped => {
                 only_host(&systems, |uri| self.client.get(uri))?.ok_or(unclear)?
@@ -57,7 +59,20 @@ impl Device for Bmc {
     type Error = Error;
 
     fn power(&mut self) -> Result<Power, Error> {
-        Ok(power(&self.read()?.1))
+        let power = power(&self.read()?.1);
+
+        // Only the reading confirms a command. The task can just explain why it has had no effect.
+        if let Some((task, goal)) = self.task.take()
+            && power != goal
+        {
+            match self.client.failure_of_task(&task) {
+                Some(message) => {
+                    eprintln!("the BMC accepted the command, but its task has failed{message}")
+                }
+                None => self.task = Some((task, goal)),
+            }
+        }
+        Ok(power)
     }
 
     fn check(&mut self) -> Result<Option<Power>, Error> {
@@ -78,7 +93,17 @@ impl Device for Bmc {
     fn command(&mut self, command: Command) -> Result<(), Error> {
         let (uri, system) = self.read()?;
         let (target, name) = reset(&uri, &system, command);
-        self.client.post(&target, &json!({"ResetType": name}), command.is_repeatable())
+        self.task = None;
+        let task =
+            self.client.post(&target, &json!({"ResetType": name}), command.is_repeatable())?;
+
+        let goal = match command {
+            Command::Off => Some(Power::Off),
+            Command::On => Some(Power::On),
+            Command::Cycle | Command::Diagnostic => None,
+        };
+        self.task = task.zip(goal);
+        Ok(())
     }
 
     fn system_uuid(&mut self) -> Result<Option<String>, Error> {

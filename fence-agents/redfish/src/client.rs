@@ -15,10 +15,13 @@ use crate::error::{Condition, Error};
 use crate::options::Options;
 use crate::preference::Preference;
 use crate::response::HttpResponse;
+use crate::system::NEXT_PAGE;
 use crate::transport::{Credential, Transport};
 
 /// Maximum redirects per request.
 const REDIRECTS_MAX: u32 = 3;
+/// A chassis has a few dozen systems at most.
+const PAGES_MAX: usize = 32;
 /// Attempts per request if the BMC closes the connection.
 const ATTEMPTS: u32 = 3;
 /// Delay between attempts.
@@ -111,10 +114,35 @@ impl Client {
         &self.user
     }
 
-    /// Executes an action, retrying after a closed connection if the action is `repeatable`.
-    pub(crate) fn post(&mut self, uri: &str, body: &Value, repeatable: bool) -> Result<(), Error> {
+    /// Executes an action, retrying after a closed connection if the action is `repeatable`. Returns the URI of its
+    /// task, if the BMC has only accepted it.
+    pub(crate) fn post(
+        &mut self,
+        uri: &str,
+        body: &Value,
+        repeatable: bool,
+    ) -> Result<Option<String>, Error> {
         let attempts = if repeatable { ATTEMPTS } else { 1 };
-        self.ask(&Method::POST, uri, Some(body), attempts).map(|_| ())
+        self.ask(&Method::POST, uri, Some(body), attempts).map(|answer| answer.task())
+    }
+
+    /// See [`HttpResponse::failure_of_task`]. The BMC may have forgotten the task, or withhold it.
+    pub(crate) fn failure_of_task(&mut self, uri: &str) -> Option<String> {
+        self.send(&Method::GET, uri, None).ok()?.failure_of_task()
+    }
+
+    /// Reads a collection with the members of all its pages. Beyond [`PAGES_MAX`], it keeps its link to the next one.
+    pub(crate) fn get_collection(&mut self, uri: &str) -> Result<Value, Error> {
+        let mut collection = self.get(uri)?;
+        for _ in 1..PAGES_MAX {
+            let Some(next) = collection[NEXT_PAGE].as_str().map(str::to_owned) else { break };
+            let page = self.get(&next)?;
+
+            let parts = [&collection, &page].map(|part| part["Members"].as_array());
+            let members: Vec<&Value> = parts.into_iter().flatten().flatten().collect();
+            collection = json!({"Members": members, NEXT_PAGE: page[NEXT_PAGE]});
+        }
+        Ok(collection)
     }
 
     /// Makes a request. It logs in if basic authentication is not accepted, or if the session has expired.

@@ -12,8 +12,16 @@ use crate::error::{Condition, Error};
 /// Maximum response size, also after decompression. A system resource is a few kilobytes.
 pub(crate) const RESPONSE_BYTES_MAX: u64 = 1 << 20;
 /// Message id suffixes that mean "busy", even with status 400: iDRAC's and the standard ones.
-const BUSY: [&str; 5] =
-    ["SYS518", "SWC0700", "ResourceInUse", "ResourceInStandby", "ServiceTemporarilyUnavailable"];
+const BUSY: [&str; 7] = [
+    "SYS518",
+    "SWC0700",
+    "ResourceInUse",
+    "ResourceInStandby",
+    "ServiceTemporarilyUnavailable",
+    // The table of sessions is full.
+    "CreateLimitReachedForResource",
+    "SessionLimitExceeded",
+];
 /// iLO's message id for a command that does not fit the power state.
 const WRONG_STATE: &str = "InvalidOperationForSystemState";
 /// Maximum characters of a BMC message to include in an error.
@@ -122,8 +130,42 @@ impl HttpResponse {
         let error = error_in(&body);
         let first = error["@Message.ExtendedInfo"][0]["Message"].as_str();
         let text = first.or(error["message"].as_str())?;
-        Some(text.chars().filter(|c| !c.is_control()).take(MESSAGE_MAX).collect())
+        Some(printable(text))
     }
+
+    /// The URI of the task in which the BMC executes a request (DSP0266, "Asynchronous operations").
+    pub(crate) fn task(&self) -> Option<String> {
+        if self.status != 202 {
+            return None;
+        }
+        let body = self.json().unwrap_or_default();
+        body["@odata.id"].as_str().or(self.header("Location")).map(str::to_owned)
+    }
+
+    /// If this is the state of a task that has failed, the BMC's message after a colon, or nothing.
+    pub(crate) fn failure_of_task(&self) -> Option<String> {
+        // A task's monitor gives the response to the original request.
+        if matches!(self.status, 400 | 409 | 500) {
+            return Some(self.own_words());
+        }
+
+        let task = self.json().ok()?;
+        let has_failed = match task["TaskState"].as_str()? {
+            "Exception" | "Killed" | "Cancelled" => true,
+            "Completed" => task["TaskStatus"] == "Critical",
+            _ => false,
+        };
+        if !has_failed {
+            return None;
+        }
+        let messages = task["Messages"].as_array().into_iter().flatten();
+        let last = messages.filter_map(|message| message["Message"].as_str()).next_back();
+        Some(last.map(|text| format!(": {}", printable(text))).unwrap_or_default())
+    }
+}
+
+fn printable(message: &str) -> String {
+    message.chars().filter(|c| !c.is_control()).take(MESSAGE_MAX).collect()
 }
 
 /// bmcweb gives the demand for a new password without the usual wrapper.

@@ -8,6 +8,7 @@ use crate::error::Error;
 /// Maximum number of systems listed in an error or read to find the host.
 const NAMED_MAX: usize = 8;
 const RESET: &str = "#ComputerSystem.Reset";
+pub(crate) const NEXT_PAGE: &str = "Members@odata.nextLink";
 
 /// The URI in a reference to another resource.
 pub(crate) fn link<'a>(resource: &'a Value, name: &str) -> Option<&'a str> {
@@ -22,7 +23,7 @@ pub(crate) fn members(systems: &Value) -> Vec<&str> {
 
 /// Whether the collection is complete, i.e. not paginated.
 fn is_complete(systems: &Value) -> bool {
-    systems["Members@odata.nextLink"].is_null()
+    systems[NEXT_PAGE].is_null()
 }
 
 /// The system that is the host, if all others are parts of it: OpenBMC also lists the hypervisor, and GPU servers
@@ -93,7 +94,7 @@ pub(crate) fn choose(
 pub(crate) fn power(system: &Value) -> Power {
     match system["PowerState"].as_str().map(str::trim) {
         Some("Off") => Power::Off,
-        Some("PoweringOff") => Power::Changing,
+        Some("PoweringOff" | "PoweringOn") => Power::Changing,
         Some(_) => Power::On,
         None => Power::Unknown,
     }
@@ -156,6 +157,7 @@ mod tests {
         let state = |state: Value| power(&json!({"PowerState": state}));
         assert_eq!(state(json!("Off")), Power::Off);
         assert_eq!(state(json!("PoweringOff")), Power::Changing);
+        assert_eq!(state(json!("PoweringOn")), Power::Changing);
         for other in ["On", "off", "Unknown", "Reset", "Sleeping", "Paused", ""] {
             assert_eq!(state(json!(other)), Power::On, "{other}");
         }

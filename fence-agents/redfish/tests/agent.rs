@@ -109,6 +109,33 @@ fn fences_only_the_named_system() {
 }
 
 #[test]
+fn a_system_is_found_on_a_later_page() {
+    let bmc = Bmc::start();
+    bmc.state().systems = vec!["1", "2", "3"];
+    bmc.state().fault = Fault::Paging;
+    assert_eq!(agent(&bmc, "action=off\nplug=3\n").0, 0);
+    assert_eq!(bmc.state().commands, ["3 ForceOff"]);
+}
+
+#[test]
+fn a_failed_task_gives_its_message() {
+    let bmc = Bmc::start();
+    bmc.state().fault = Fault::FailingTask;
+    fails(&bmc, "action=off\npower_timeout=1\n", "its task has failed: The chassis is locked");
+}
+
+#[test]
+fn a_full_session_table_is_no_wrong_password() {
+    let bmc = Bmc::start();
+    bmc.state().basic = false;
+    let id = "Base.1.8.CreateLimitReachedForResource";
+    bmc.state().fault = Fault::Refuses { containing: "Sessions", times: 2, status: 400, id };
+
+    let (code, _, errors) = agent(&bmc, "action=off\n");
+    assert!(code == 0 && !errors.contains("wrong password"), "{errors}");
+}
+
+#[test]
 fn failures_give_remedy_and_leave_power_unchanged() {
     let bmc = Bmc::start();
     fails(&bmc, "action=off\npassword=wrong\n", "wrong password for user \"ADMIN\"");

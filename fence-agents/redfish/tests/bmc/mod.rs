@@ -11,6 +11,7 @@ use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use serde_json::json;
 
 const CERTIFICATE: &[u8] = include_bytes!("certificate.pem");
 const KEY: &[u8] = include_bytes!("key.pem");
@@ -62,6 +63,10 @@ pub(crate) enum Fault {
     InsistsOnName(&'static str),
     /// Offers basic authentication even if it is disabled.
     OffersBasic,
+    /// Lists one system on each page.
+    Paging,
+    /// Accepts commands as tasks, which fail.
+    FailingTask,
 }
 
 pub(crate) struct State {
@@ -253,6 +258,21 @@ fn answer(state: &mut State, head: &[String], body: &str) -> (u16, String, Strin
     }
     let system = state.systems.iter().find(|id| request.contains(&format!("{SYSTEMS}/{id}")));
     match (request.split_once(' ').unwrap(), system) {
+        (("GET", uri), None) if state.fault == Fault::Paging => {
+            let page = uri.split_once("?skip=").map_or(0, |(_, skip)| skip.parse().unwrap());
+            let next =
+                (page + 1 < state.systems.len()).then(|| format!("{SYSTEMS}?skip={}", page + 1));
+            let members = [json!({"@odata.id": format!("{SYSTEMS}/{}", state.systems[page])})];
+            plain(200, &json!({"Members": members, "Members@odata.nextLink": next}).to_string())
+        }
+        (("POST", _), Some(_)) if state.fault == Fault::FailingTask => {
+            (202, "Location: /redfish/v1/task\r\n".to_owned(), String::new())
+        }
+        (("GET", "/redfish/v1/task"), _) => {
+            let messages =
+                [json!({"Message": "Started"}), json!({"Message": "The chassis is locked"})];
+            plain(200, &json!({"TaskState": "Exception", "Messages": messages}).to_string())
+        }
         (("GET", SYSTEMS), _) => {
             let member = |id| format!("{{\"@odata.id\": \"{SYSTEMS}/{id}\"}}");
             let members: Vec<String> = state.systems.iter().map(member).collect();
