@@ -109,10 +109,14 @@ pub(crate) fn keepers(cib: &Doc, primitive: &str) -> Option<BTreeSet<String>> {
 /// The constraint that the fence handler would place, and that it removes after a sync.
 pub(crate) fn place_fence(name: &str, keeper: &str) -> Operation {
     let [_, drbd] = clones(name);
-    add(
-        "constraints",
-        &only_on(&format!("{FENCE_PREFIX}-{name}-{drbd}"), &drbd, &[keeper], Some("Promoted")),
-    )
+    add("constraints", &fence(name, &drbd, keeper))
+}
+
+/// DRBD 9's handler finds out whether it is banned by looking for a rule with this id in the output of `crm_mon`.
+fn fence(name: &str, clone: &str, keeper: &str) -> Doc {
+    let id = format!("{FENCE_PREFIX}-{name}-{clone}");
+    let rule_id = format!("{FENCE_PREFIX}-{name}-rule-{clone}");
+    only_on_with_rule(&id, &rule_id, clone, &[keeper], Some("Promoted"))
 }
 
 pub(crate) fn lift_fence(cib: &Doc, name: &str) -> Operation {
@@ -175,10 +179,19 @@ fn cloned(id: &str, primitive: &Doc, meta: &[(&str, &str)]) -> Operation {
 
 /// A constraint that bans a resource, or only its promotion, from all other nodes.
 fn only_on(id: &str, resource: &str, nodes: &[&str], role: Option<&str>) -> Doc {
+    only_on_with_rule(id, &format!("{id}-rule"), resource, nodes, role)
+}
+
+fn only_on_with_rule(
+    id: &str,
+    rule_id: &str,
+    resource: &str,
+    nodes: &[&str],
+    role: Option<&str>,
+) -> Doc {
     let mut doc = Doc::with_attrs("rsc_location", &[("id", id), ("rsc", resource)]);
     let root = doc.root_id();
-    let rule_id = format!("{id}-rule");
-    let rule = doc.append_with(root, "rule", &[("id", &rule_id), ("score", "-INFINITY")]);
+    let rule = doc.append_with(root, "rule", &[("id", rule_id), ("score", "-INFINITY")]);
     match role {
         Some(role) => doc.set_attr(rule, "role", role),
         // The other nodes need not have DRBD's agent.
@@ -437,4 +450,17 @@ pub fn mounted_at(cib: &Doc, directory: &str) -> Option<Definition> {
     let is_there =
         |volume: &Definition| mount(cib, &volume.name).is_some_and(|(own, _)| own == directory);
     definitions(cib).into_iter().find(is_there)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn our_fence_has_the_ids_that_the_handler_looks_for() {
+        let ban = fence("data", "data-drbd-clone", "a");
+        let rule = ban.root().child("rule").unwrap();
+        assert_eq!(ban.root().attr("id"), Some("drbd-fence-by-handler-data-data-drbd-clone"));
+        assert_eq!(rule.attr("id"), Some("drbd-fence-by-handler-data-rule-data-drbd-clone"));
+    }
 }
