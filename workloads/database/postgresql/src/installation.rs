@@ -27,6 +27,19 @@ const PROGRAMS: [&str; 8] = [
     "psql",
 ];
 
+/// Where the distributions have a program that the server's package may lack.
+fn package_of(program: &str, version: u32) -> String {
+    match program {
+        "pg_waldump" => format!("postgresql-contrib or postgresql{version}-contrib"),
+        "psql" | "pg_isready" | "pg_basebackup" => {
+            format!(
+                "the client's package, such as postgresql-client-{version} or postgresql{version}"
+            )
+        }
+        _ => "the server's package".to_owned(),
+    }
+}
+
 /// One version of PostgreSQL.
 #[derive(Clone, Debug)]
 pub(super) struct Installation {
@@ -67,7 +80,11 @@ impl Installation {
             bail!("PostgreSQL {} is too old: the agent needs {VERSION_MIN} or later", best.version);
         }
         match PROGRAMS.iter().find(|name| !best.directory.join(name).exists()) {
-            Some(name) => bail!("{} lacks {name}: install it", best.directory.display()),
+            Some(name) => bail!(
+                "{} lacks {name}: install {}",
+                best.directory.display(),
+                package_of(name, best.version)
+            ),
             None => Ok(best.clone()),
         }
     }

@@ -108,12 +108,13 @@ impl Checked {
 }
 
 pub(super) fn check_settings(sql: &Connection, config: &Config) -> Result<Checked, Error> {
-    // `pending_restart` stays set for a setting that was added to the files and removed again.
+    // `pending_restart` stays set for a setting that was added to the files and removed again. From PostgreSQL 19, a
+    // logical slot raises the effective `wal_level` by itself, on the standbys too.
     let rows = sql.query(
         "select name, 'pending' from pg_settings where pending_restart
          and (source = 'configuration file' or lower(name) in (select lower(name) from pg_file_settings));
          select 'log_directory', current_setting('log_directory') where current_setting('logging_collector')::bool;
-         select 'wal_level', current_setting('wal_level');
+         select 'wal_level', coalesce(current_setting('effective_wal_level', true), current_setting('wal_level'));
          select distinct 'file', sourcefile from pg_file_settings order by 2 limit 32;
          select 'hba', error from pg_hba_file_rules where error is not null",
         QUERY_TIME,

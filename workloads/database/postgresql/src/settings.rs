@@ -141,7 +141,7 @@ pub(super) struct Replication {
     pub(super) upstream: Option<(String, String)>,
     pub(super) quorum: Quorum,
     pub(super) is_primary: bool,
-    /// The server has `wal_level=logical`.
+    /// The server runs with the `wal_level` that logical slots need.
     pub(super) is_logical: bool,
     /// WAL awaits archiving, which does not keep a standby from recycling it.
     pub(super) keeps_wal: bool,

@@ -298,7 +298,9 @@ impl<'a> Trial<'a> {
             return Ok(());
         };
 
-        if !logical_slot.is_empty() && self.setting("wal_level")? != "logical" {
+        // From PostgreSQL 19, `replica` is enough. No server with WAL senders starts with a lower level.
+        let needs_level = !logical_slot.is_empty() && self.installation.version < 19;
+        if needs_level && self.setting("wal_level")? != "logical" {
             bail!(
                 "the logical slot {logical_slot} needs wal_level=logical: drop all such slots first"
             );
