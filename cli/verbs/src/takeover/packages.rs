@@ -1,4 +1,4 @@
-//! Installs a stack's packages with `apt-get` or `dnf`, which remove those of the other stack.
+//! Installs a stack's packages with `apt-get`, `dnf` or `zypper`, which remove those of the other stack.
 
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -6,6 +6,7 @@ use std::process::Command;
 
 use admin_ops::shared::edit::refusal;
 use anyhow::{Context, bail, ensure};
+use cib_xml::{Doc, Node};
 use crm_api::exit;
 
 use super::files::{self, LOG};
@@ -16,6 +17,7 @@ use super::stack::Stack;
 enum Manager {
     Apt,
     Dnf,
+    Zypper,
 }
 
 pub(super) struct Packages {
@@ -36,12 +38,15 @@ pub(super) struct Transaction {
 
 impl Packages {
     pub(super) fn new(stack: Stack, given: &[String]) -> anyhow::Result<Packages> {
-        let (manager, tools) = match ["/usr/bin/apt-get", "/usr/bin/dnf"]
-            .map(|p| Path::new(p).exists())
-        {
-            [true, _] => (Manager::Apt, "pacemaker-cli-utils"),
-            [_, true] => (Manager::Dnf, "pacemaker-cli"),
-            _ => bail!("this host has neither apt-get nor dnf; see 'Switch by hand' in the manual"),
+        let has = |program: &str| Path::new("/usr/bin").join(program).exists();
+        let (manager, tools) = if has("apt-get") {
+            (Manager::Apt, "pacemaker-cli-utils")
+        } else if has("dnf") {
+            (Manager::Dnf, "pacemaker-cli")
+        } else if has("zypper") {
+            (Manager::Zypper, "pacemaker-cli")
+        } else {
+            bail!("this host has no apt-get, dnf or zypper; see 'Switch by hand' in the manual");
         };
         let mut names = match stack {
             Stack::Pacemaker => vec!["pacemaker", tools, "corosync"],
@@ -67,7 +72,7 @@ impl Packages {
                 run("dpkg-query", &["--show", "--showformat=${db:Status-Status}", name])
                     .is_ok_and(|status| status == "installed")
             }
-            Manager::Dnf => run("rpm", &["--query", name]).is_ok(),
+            Manager::Dnf | Manager::Zypper => run("rpm", &["--query", name]).is_ok(),
         }
     }
 
@@ -93,6 +98,7 @@ impl Packages {
                     false => Transaction::of_dnf(&checked(&dnf, done)?),
                 }
             }
+            Manager::Zypper => self.zypper(&["--dry-run"])?,
         };
         for name in &self.names {
             ensure!(
@@ -106,9 +112,17 @@ impl Packages {
 
     /// Fills the package manager's cache, so that the installation needs no network.
     pub(super) fn download(&self) -> anyhow::Result<()> {
-        let option =
-            if self.manager == Manager::Apt { "--download-only" } else { "--downloadonly" };
-        slow(&mut self.command(&["-y", option])).map(drop)
+        match self.manager {
+            Manager::Apt => slow(&mut self.command(&["-y", "--download-only"])).map(drop),
+            Manager::Dnf => slow(&mut self.command(&["-y", "--downloadonly"])).map(drop),
+            Manager::Zypper => self.zypper(&["--download-only"]).map(drop),
+        }
+    }
+
+    /// zypper prints its errors on the standard output too.
+    fn zypper(&self, options: &[&str]) -> anyhow::Result<Transaction> {
+        let done = attempt(&mut self.command(options), "", LONG)?;
+        Transaction::of_zypper(&done.stdout, done.succeeded())
     }
 
     pub(super) fn install(&self) -> anyhow::Result<()> {
@@ -134,8 +148,14 @@ impl Packages {
                 ],
             ),
             Manager::Dnf => command("dnf", &["--setopt=clean_requirements_on_remove=False"]),
+            Manager::Zypper => command("zypper", &["--non-interactive", "--xmlout"]),
         };
-        command.arg("install").args((self.manager == Manager::Dnf).then_some("--allowerasing"));
+        command.arg("install");
+        match self.manager {
+            Manager::Apt => {}
+            Manager::Dnf => _ = command.arg("--allowerasing"),
+            Manager::Zypper => _ = command.args(["--force-resolution", "--no-recommends"]),
+        }
         command.args(options).args(&self.sources);
         command
     }
@@ -201,6 +221,31 @@ impl Transaction {
         }
         found
     }
+
+    fn of_zypper(output: &str, has_succeeded: bool) -> anyhow::Result<Transaction> {
+        let stream = Doc::parse(output).context("the output of zypper cannot be read")?;
+        let named =
+            |name: &'static str| stream.root().descendants().filter(move |one| one.name() == name);
+        if !has_succeeded {
+            let errors = named("message").filter(|message| message.attr("type") == Some("error"));
+            let problems = named("prompt").flat_map(|prompt| prompt.children_named("description"));
+            let contents = errors.chain(problems).flat_map(Node::children);
+            let reasons: Vec<&str> = contents.map(Node::text).collect();
+            bail!("zypper failed: {}", reasons.join(" ").trim());
+        }
+
+        let mut found = Transaction::default();
+        for change in named("install-summary").flat_map(Node::children) {
+            for package in change.children_named("solvable") {
+                let attribute = |name| package.attr(name).unwrap_or_default().to_owned();
+                match change.name() {
+                    "to-remove" => found.removed.push(attribute("name")),
+                    _ => found.installed.push((attribute("name"), attribute("edition"))),
+                }
+            }
+        }
+        Ok(found)
+    }
 }
 
 #[cfg(test)]
@@ -208,13 +253,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_package_managers_are_understood() {
+    fn all_package_managers_are_understood() {
         let apt = "Remv systole [1.0-1] [pcs:amd64 ]\nInst pacemaker (3.0.0-2 Debian:13/stable [amd64])\n\
                    Conf pacemaker (3.0.0-2 Debian:13/stable [amd64])\n";
         let dnf = "====\n Package Arch Version Repository Size\n====\nInstalling:\n pacemaker\n     \
                    x86_64 3.0.0-2 ha 6 k\nRemoving dependent packages:\n systole x86_64 1.0-1 @System 27 M\n\n\
                    Transaction Summary\n====\nInstall  1 Package\n";
-        for found in [Transaction::of_apt(apt), Transaction::of_dnf(dnf)] {
+        let zypper = r#"<?xml version='1.0'?><stream><install-summary packages-to-change="2">
+            <to-install><solvable type="package" name="pacemaker" edition="3.0.0-2" arch="x86_64"/></to-install>
+            <to-remove><solvable type="package" name="systole" edition="1.0-1" arch="x86_64"/></to-remove>
+            </install-summary></stream>"#;
+        let zypper = Transaction::of_zypper(zypper, true).unwrap();
+        for found in [Transaction::of_apt(apt), Transaction::of_dnf(dnf), zypper] {
             assert_eq!(found.installed, [("pacemaker".to_owned(), "3.0.0-2".to_owned())]);
             assert_eq!(found.removed, ["systole"]);
         }
