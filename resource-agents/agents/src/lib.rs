@@ -28,6 +28,7 @@ pub mod metadata;
 pub mod ocf;
 pub mod overload;
 mod process;
+mod process_keeper;
 mod process_scope;
 pub mod process_tree;
 mod process_user;

@@ -12,6 +12,7 @@ use nix::unistd::Pid;
 
 use crate::metadata::{Action, Kind, Metadata, Parameter};
 use crate::ocf::{self, Context, ExitCode, Failure};
+use crate::process_keeper::{Ending, record_of};
 use crate::process_scope::{self, Launched, Scope};
 use crate::process_tree::{self, Process, ProcessTree};
 use crate::process_user::Account;
@@ -27,7 +28,8 @@ pub(crate) const METADATA: Metadata = Metadata {
     short: "Runs a program",
     long: "Runs a foreground program in its own session. Stop terminates every process that it has \
         started, including daemons, and waits until they have exited. They are tracked with a control group, or, \
-        where the host offers none, by a parent process that adopts them.",
+        where the host offers none, by a parent process that adopts them. If the program dies, the failure has its \
+        exit status and its last output.",
     parameters: &[
         Parameter::new(
             "command",
@@ -173,6 +175,10 @@ fn monitor(context: &Context, state: &StateFile) -> Result<(), Failure> {
 
     let command = context.parameter("command").unwrap_or_default();
     let name = command.split_whitespace().next().unwrap_or("the program");
+    let ending = Ending::read(state.path());
+    ending.iter().for_each(Ending::print_output);
+    let how = ending.map(|ending| format!(" with {}", ending.status)).unwrap_or_default();
+
     let begun = Instant::now();
     loop {
         if let Some(pid) = program.living()?.first() {
@@ -192,7 +198,7 @@ fn monitor(context: &Context, state: &StateFile) -> Result<(), Failure> {
     if context.is_probe() {
         return Err(Failure::answer(ExitCode::NotRunning));
     }
-    Err(Failure::new(ExitCode::NotRunning, format!("{name} has exited")))
+    Err(Failure::new(ExitCode::NotRunning, format!("{name} has exited{how}")))
 }
 
 fn start(
@@ -214,7 +220,7 @@ fn start(
             account.describe_to(&mut command);
         }
         command.args(arguments).current_dir("/").env(process_tree::MARK, state.path());
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        command.stdin(Stdio::null());
         command
     };
     let Launched { pid, scope, mut ending } =
@@ -232,6 +238,7 @@ fn start(
 
     sleep(SETTLE);
     let Some(status) = ending() else { return Ok(()) };
+    Ending::read(state.path()).iter().for_each(Ending::print_output);
     // The program may have forked into the background.
     stop(context, state)?;
     Err(Failure::generic(format!("{program} exited immediately after starting: {status}")))
@@ -241,6 +248,8 @@ fn stop(context: &Context, state: &StateFile) -> Result<(), Failure> {
     if let Some(program) = Program::recorded(state)? {
         end(context, program)?;
     }
+    // The next start replaces a record that is left.
+    let _ = std::fs::remove_file(record_of(state.path()));
     state.remove()
 }
 

@@ -1,21 +1,20 @@
 //! Confines a program, so that a stop finds every process that it has started, including daemons.
 //!
-//! That takes a control group of its own. Where the host offers none, the program gets a keeper: a parent that adopts
-//! its orphans, and exits after the last one. A keeper that is killed lets the orphans go, so it is then unknown
-//! whether any are left.
+//! That takes a control group of its own. Where the host offers none, its [keeper](crate::process_keeper) stands in. A
+//! keeper that is killed lets the orphans go, so it is then unknown whether any are left.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, PipeWriter, Write};
+use std::io::{self, BufRead, BufReader, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, SystemTime};
 
 use common_fs::{mounts, processes, shortage};
-use nix::errno::Errno;
-use nix::sys::signal::SigSet;
-use nix::unistd::{ForkResult, dup2_stderr, dup2_stdin, dup2_stdout, fork, setsid};
+use nix::unistd::{ForkResult, fork, setsid};
 
+use crate::process_keeper::{keep, record_of};
 use crate::process_tree::{Process, ProcessTree};
 use crate::process_user::Account;
 
@@ -47,13 +46,13 @@ pub(crate) fn launch(
     state: &Path,
 ) -> io::Result<Launched> {
     if let Some(group) = create_group() {
-        match launch_in_group(command(), account, &group) {
+        match launch_kept(command(), account, Some(&group), state) {
             Ok(launched) => return Ok(launched),
             // The host may forbid the move. An error of the program itself recurs below.
             Err(_) => _ = fs::remove_dir(&group),
         }
     }
-    launch_with_keeper(command(), account, token_of(state))
+    launch_kept(command(), account, None, state)
 }
 
 impl Scope {
@@ -222,27 +221,29 @@ fn spawn_in_session(
     shortage::spawn(&mut command)
 }
 
-fn launch_in_group(
-    command: Command,
-    account: Option<&Account>,
-    group: &Path,
-) -> io::Result<Launched> {
-    let members = File::options().write(true).open(group.join("cgroup.procs"))?;
-    let mut child = spawn_in_session(command, account, Some(members))?;
-    Ok(Launched {
-        pid: child.id().cast_signed(),
-        scope: Scope::Group(group.to_owned()),
-        ending: Box::new(move || child.try_wait().ok().flatten()),
-    })
+/// An earlier keeper may still have the old file open. The program does without one if `/run` is full.
+fn create_record(state: &Path) -> Option<File> {
+    let path = record_of(state);
+    let _ = fs::remove_file(&path);
+    File::options().write(true).create_new(true).mode(0o600).open(path).ok()
 }
 
-fn launch_with_keeper(
+fn launch_kept(
     command: Command,
     account: Option<&Account>,
-    token: PathBuf,
+    group: Option<&Path>,
+    state: &Path,
 ) -> io::Result<Launched> {
-    fs::create_dir_all(token.with_file_name(""))?;
-    common_fs::volatile::write(&token, "")?;
+    let members = group.map(|group| File::options().write(true).open(group.join("cgroup.procs")));
+    let members = members.transpose()?;
+
+    let token = token_of(state);
+    let has_directory = fs::create_dir_all(token.with_file_name(""));
+    if group.is_none() {
+        has_directory?;
+        common_fs::volatile::write(&token, "")?;
+    }
+    let record = create_record(state);
     let (reader, mut writer) = io::pipe()?;
 
     // SAFETY: the agent has only one thread.
@@ -250,12 +251,15 @@ fn launch_with_keeper(
         ForkResult::Parent { child } => child.as_raw(),
         ForkResult::Child => {
             drop(reader);
-            if let Err(error) = keep(command, account, &mut writer) {
+            let spawn = |command| spawn_in_session(command, account, members);
+            if let Err(error) = keep(command, spawn, record, &mut writer) {
                 // The agent may have been killed.
                 let _ = writeln!(writer, "{error}");
             }
-            // If the token stays, the stop fails and names it.
-            let _ = fs::remove_file(&token);
+            if group.is_none() {
+                // If the token stays, the stop fails and names it.
+                let _ = fs::remove_file(&token);
+            }
             // SAFETY: it only ends the process, without the exit handlers that belong to the agent.
             unsafe { libc::_exit(0) }
         }
@@ -273,35 +277,9 @@ fn launch_with_keeper(
         }
         Some(ExitStatus::from_raw(reports.next()?.parse().ok()?))
     };
-    Ok(Launched {
-        pid,
-        scope: Scope::Keeper { pid: keeper, started, token },
-        ending: Box::new(ending),
-    })
-}
-
-/// The keeper. Reports the program's process id and then its wait status, and returns once it has no descendants.
-fn keep(command: Command, account: Option<&Account>, reports: &mut PipeWriter) -> io::Result<()> {
-    // The daemon waits for the end of the agent's output, and may signal its process group.
-    let null = File::options().read(true).write(true).open("/dev/null")?;
-    dup2_stdin(&null)?;
-    dup2_stdout(&null)?;
-    dup2_stderr(&null)?;
-    setsid()?;
-    nix::unistd::chdir("/")?;
-    nix::sys::prctl::set_child_subreaper(true)?;
-
-    let program = spawn_in_session(command, account, None)?.id().cast_signed();
-    // From here on, an error must not end the keeper. The agent stops reading soon after the start.
-    let _ = SigSet::all().thread_block();
-    let _ = writeln!(reports, "{program}");
-    loop {
-        let mut status = 0;
-        // SAFETY: the pointer is valid. The wrapper in nix fails for a process that a real-time signal has ended.
-        match Errno::result(unsafe { libc::wait(&raw mut status) }) {
-            Ok(pid) if pid == program => _ = writeln!(reports, "{status}"),
-            Err(Errno::ECHILD) => return Ok(()),
-            Ok(_) | Err(_) => {}
-        }
-    }
+    let scope = match group {
+        Some(group) => Scope::Group(group.to_owned()),
+        None => Scope::Keeper { pid: keeper, started, token },
+    };
+    Ok(Launched { pid, scope, ending: Box::new(ending) })
 }
