@@ -78,17 +78,15 @@ fn settle(context: &Context, order: &Order, time: Duration) -> Result<Status, Fa
     }
 }
 
-fn installed(config: &Config) -> Result<(), Failure> {
-    Installation::find(config)
-        .map(drop)
-        .map_err(|error| Failure::new(ExitCode::NotInstalled, error))
+fn installed(config: &Config) -> Result<Installation, Failure> {
+    Installation::find(config).map_err(|error| Failure::new(ExitCode::NotInstalled, error))
 }
 
 pub(super) fn validate(context: &Context) -> Result<(), Failure> {
     let config = Config::of(context)?;
     let settings = database_replication::list::settings(&config.settings);
     settings.map_err(|error| Failure::new(ExitCode::Configured, format!("settings: {error}")))?;
-    installed(&config)
+    installed(&config).map(drop)
 }
 
 /// Needs no secret, because the cluster's repeated check gets none.
@@ -119,7 +117,7 @@ pub(super) fn start(context: &Context) -> Result<(), Failure> {
     let config = Config::of(context)?;
     account::remember(context, &config.place.user);
     check_host(context)?;
-    installed(&config)?;
+    let installation = installed(&config)?;
     if supervisor(context)?.is_some_and(|tree| tree.living_leader().is_some()) {
         return monitor(context);
     }
@@ -138,6 +136,9 @@ pub(super) fn start(context: &Context) -> Result<(), Failure> {
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
     let mut child = shortage::spawn(&mut command).map_err(failed)?;
     let pid = i32::try_from(child.id()).unwrap_or(0);
+    // The postmaster inherits this. A container may forbid it, as it would for the distribution's unit.
+    let _ =
+        common_fs::volatile::write(format!("/proc/{pid}/oom_score_adj"), installation.oom_score());
     let started = Process::read(pid).map_or(0, |process| process.started);
     // The supervisor does nothing until it has its parameters, so it cannot run before its pid is recorded.
     state_file(context).write(&format!("{pid} {started} {}", process_tree::boot_id()))?;

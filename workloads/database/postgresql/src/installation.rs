@@ -117,10 +117,16 @@ impl Installation {
         Ok(output(&mut show)?.trim_end_matches('\n').to_owned())
     }
 
-    /// A user's shell command.
+    /// The `OOMScoreAdjust` of the distribution's unit: Debian's, or that of the RPMs.
+    pub(super) fn oom_score(&self) -> &'static str {
+        if self.directory.starts_with("/usr/lib/postgresql") { "-900" } else { "-1000" }
+    }
+
+    /// A user's shell command. It does not get the supervisor's protection from the OOM killer.
     pub(super) fn shell(&self, script: &str) -> Command {
         let mut command = Command::new("/bin/sh");
-        self.prepare(command.args(["-c", script]));
+        let script = format!("{{ echo 0 >{OOM_SCORE}; }} 2>/dev/null; {script}");
+        self.prepare(command.args(["-c", &script]));
         command
     }
 
@@ -130,11 +136,16 @@ impl Installation {
             .env_clear()
             .env("PATH", path)
             .env("LANG", "C")
+            // Each backend gives up the postmaster's protection, so that the kernel kills a query and not the server.
+            .env("PG_OOM_ADJUST_FILE", OOM_SCORE)
+            .env("PG_OOM_ADJUST_VALUE", "0")
             .current_dir("/")
             .stdin(Stdio::null());
         command.envs(std::env::var_os("HOME").map(|home| ("HOME", home)));
     }
 }
+
+const OOM_SCORE: &str = "/proc/self/oom_score_adj";
 
 /// The major version of a data directory.
 pub(super) fn version_of(data: &Path) -> Option<u32> {
@@ -204,7 +215,13 @@ pub(super) fn reason(messages: &str) -> Option<String> {
     let is_noise = |line: &&str| NOISE.iter().any(|text| line.contains(text));
     let mut lines =
         messages.lines().rev().filter(|line| !line.trim().is_empty() && !is_noise(line));
+    // What follows the death of a backend only describes the shutdown.
+    let is_death = |line: &str| line.contains("was terminated by signal");
+    let mut since_start = lines.clone().take_while(|line| !line.contains("starting PostgreSQL"));
+    let death = since_start.find(|line| is_death(line)).and_then(|line| after(&["LOG:"], line));
     let severe = lines.clone().find_map(|line| after(&["PANIC:", "error:", "FATAL:"], line));
+    let has_panicked = lines.clone().any(|line| line.contains("PANIC:"));
+    let severe = death.filter(|_| !has_panicked).or(severe);
     // pgBackRest ends with a line about its duration.
     let severe = severe.or_else(|| {
         lines.clone().find_map(|line| after(&["ERROR:"], line).filter(|text| text.starts_with('[')))
@@ -227,6 +244,12 @@ mod tests {
         assert_eq!(reason(start).unwrap(), "could not map memory");
         let unit = "12:00 LOG:  invalid value for \"work_mem\"\n12:00 HINT:  Valid units are kB\n";
         assert_eq!(reason(unit).unwrap(), "invalid value for \"work_mem\"");
+        let killed = "LOG:  server process (PID 7) was terminated by signal 9: Killed\n\
+                      LOG:  database system is shut down\n";
+        assert_eq!(
+            reason(killed).unwrap(),
+            "server process (PID 7) was terminated by signal 9: Killed"
+        );
         assert_eq!(reason("\n"), None);
     }
 }

@@ -558,7 +558,9 @@ impl Member {
         }
         if !self.retries.jobs.is_due(now) {
             return Next::Wait(format!(
-                "its data cannot be repaired: {}; this is retried, and {} makes a new copy",
+                "it could not get its data from {}: {}; this is retried, and if its own data is the cause, \
+                 {} makes a new copy",
+                record.primary,
                 self.retries.jobs.reason(),
                 self.rebuild_command()
             ));
