@@ -90,11 +90,20 @@ fn drill(site: &Site) -> (bool, String) {
     (output.success(), output.stdout)
 }
 
+/// The data of a service, and the checksums of its configuration.
+fn stored(site: &Site, node: &str, service: &Service) -> String {
+    let (_, paths) = service.settings.split_once("files=").unwrap();
+    let files = format!("find {} -type f -exec md5sum {{}} + | sort", paths.replace(',', " "));
+    site.sh(node, &format!("{}\n{files}", service.data)).unwrap()
+}
+
 fn pass_and_fail(service: &Service) {
     let (site, home) = &create(&format!("d-{}", service.name), service);
+    let before = stored(site, home, service);
     for _ in 0..ROUNDS {
         assert!(drill(site).0);
     }
+    assert_eq!(stored(site, home, service), before);
     site.assert_no_failures(home);
 
     site.sh(site.another(&[home]), service.defect).unwrap();

@@ -24,6 +24,8 @@ pub(super) struct Service {
     pub(super) edited_request: &'static str,
     /// Makes a standby useless to clients, although the service still starts there.
     pub(super) defect: &'static str,
+    /// Prints what the service stores for clients, on its node, except what `request` writes.
+    pub(super) data: &'static str,
 }
 
 const DEFAULTS: Service = Service {
@@ -38,6 +40,7 @@ const DEFAULTS: Service = Service {
     edit: ("", ""),
     edited_request: "",
     defect: "",
+    data: "",
 };
 
 // The proxies forward to a web server on the host `client`, which is 10.77.0.4. The clients' own host is 10.77.0.3.
@@ -51,6 +54,7 @@ pub(super) const NGINX: Service = Service {
     edit: ("/etc/nginx/conf.d/edit.conf", "server { listen 81; return 200; }"),
     edited_request: "curl -f http://$ADDRESS:81/",
     defect: "echo '<title>Under construction</title>' >/var/www/html/index.html",
+    data: "find /var/www -type f -exec md5sum {} +",
     ..DEFAULTS
 };
 
@@ -63,6 +67,7 @@ pub(super) const APACHE: Service = Service {
     edit: ("/etc/apache2/conf-enabled/edit.conf", "Redirect /edited /"),
     edited_request: "curl -f http://$ADDRESS/edited",
     defect: "echo '<title>Under construction</title>' >/var/www/html/index.html",
+    data: "find /var/www -type f -exec md5sum {} +",
     ..DEFAULTS
 };
 
@@ -102,6 +107,7 @@ pub(super) const POSTFIX: Service = Service {
     edit: ("/etc/postfix/master.cf", "2525 inet n - y - - smtpd"),
     edited_request: "swaks --server $ADDRESS:2525 --quit-after banner",
     defect: "postconf inet_interfaces=loopback-only",
+    data: "cat /var/mail/* | grep '^From ' | grep -v root@localhost",
     ..DEFAULTS
 };
 
@@ -143,6 +149,7 @@ pub(super) const REDIS: Service = Service {
     edit: ("/etc/redis/redis.conf", "maxclients 777"),
     edited_request: "redis-cli -h $ADDRESS -a secret config get maxclients | grep 777",
     defect: "echo 'bind 127.0.0.1' >>/etc/redis/redis.conf",
+    data: "redis-cli -a secret --scan | grep -vx visits",
     ..DEFAULTS
 };
 
@@ -159,6 +166,7 @@ pub(super) const MARIADB: Service = Service {
     edit: ("/etc/mysql/mariadb.conf.d/91-edit.cnf", "[mysqld]\nmax_connections=77"),
     edited_request: "mariadb -h $ADDRESS -u shop -psecret -e 'select @@max_connections' | grep 77",
     defect: "echo skip-networking >>/etc/mysql/mariadb.conf.d/90-clients.cnf",
+    data: "mariadb-dump --all-databases --skip-comments | md5sum",
     ..DEFAULTS
 };
 
@@ -173,6 +181,7 @@ pub(super) const SAMBA: Service = Service {
     edit: ("/etc/samba/smb.conf", "[edited]\npath = /usr/share/samba\nguest ok = yes"),
     edited_request: "smbclient -N //$ADDRESS/edited -c ls",
     defect: "printf '[global]\\nsmb ports = 139\\n' >>/etc/samba/smb.conf",
+    data: "find /usr/share/samba -type f -exec md5sum {} +",
     ..DEFAULTS
 };
 
@@ -187,6 +196,7 @@ pub(super) const MOSQUITTO: Service = Service {
     edit: ("/etc/mosquitto/conf.d/edit.conf", "listener 1884"),
     edited_request: "mosquitto_pub -h $ADDRESS -p 1884 -q 1 -t news -m hello",
     defect: "rm /etc/mosquitto/conf.d/clients.conf",
+    data: "mosquitto_sub -t '#' --retained-only -W 1",
     ..DEFAULTS
 };
 
