@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use membership_conf::{Config, Node, choose_address};
 
-use crate::firewall::{self, Role};
+use crate::firewall::{self, Port};
 use crate::host::{self, Host};
 
 /// Longer than the kernel tries to find a neighbour.
@@ -158,7 +158,7 @@ pub fn await_probes(sockets: &[UdpSocket]) -> anyhow::Result<()> {
                 Instant::now() < until,
                 "no packet of the other node arrives at UDP {address}: open that port in the firewalls, and check that \
                  all nodes resolve the name to this address.{}",
-                firewall::advice(Role::Node)
+                firewall::advice(&[Port { number: address.port(), is_udp: true }])
             );
         }
     }

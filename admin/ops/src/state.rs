@@ -7,6 +7,7 @@ pub mod facts;
 pub mod ineffective_settings;
 pub mod inquiry;
 pub mod node;
+pub mod paths;
 pub(crate) mod procedure_list;
 pub mod settle;
 pub mod status;

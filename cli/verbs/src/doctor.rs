@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use admin_bootstrap::firewall::{Firewall, Role};
 use admin_ops::fence::audit::Severity;
 use admin_ops::shared::corosync_conf::CONF;
 use common_text::{CommandLine, command};
@@ -90,8 +89,6 @@ struct Facts {
     has_external_device: bool,
     /// Whether watchdogs are the only fence devices.
     has_only_watchdogs: bool,
-    /// A firewall without a rule for the other nodes.
-    firewall: Option<Firewall>,
     watchdog: Option<Watchdog>,
     /// The disks that fencing uses. The value is 0 for a multipath device, and otherwise the number of paths to the
     /// disk, of which the device is only one.
@@ -180,7 +177,6 @@ fn examine(facts: &Facts) -> Vec<Finding> {
     let mut found = facts.startup_errors.clone();
     found.extend(other_managers(facts));
     found.extend(facts.links.iter().filter_map(link));
-    found.extend(firewall(facts));
     found.extend(clock(facts));
     found.extend(fencing(facts));
     found.extend(software(facts));
@@ -231,22 +227,6 @@ fn link(link: &Link) -> Option<Finding> {
         Remedy::repair(format!("stop that program ({list} shows it), or set another `mcastport`"));
     let finding = error(format!("another program uses UDP port {port} of {address}"));
     Some(finding.with_remedy(remedy.naming(&list)))
-}
-
-fn firewall(facts: &Facts) -> Option<Finding> {
-    let firewall = facts.firewall?;
-    if firewall != Firewall::Firewalld {
-        let finding = warning(format!("{firewall} seems to block traffic from the other nodes"));
-        return Some(finding.with_repair(firewall.remedy(Role::Node)));
-    }
-
-    let remedy =
-        Remedy::run("run", command!("firewall-cmd --permanent --add-service=systole").into())
-            .then(" and", command!("firewall-cmd --reload").into())
-            .followed_by(", with --zone=ZONE if the cluster's network is in another zone");
-    Some(
-        warning("firewalld's default zone blocks traffic from the other nodes").with_remedy(remedy),
-    )
 }
 
 fn clock(facts: &Facts) -> Option<Finding> {

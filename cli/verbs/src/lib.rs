@@ -146,6 +146,9 @@ pub struct RemoteArgs {
     pub run_dir: Option<PathBuf>,
 }
 
+/// That of `corosync-qnetd`.
+const WITNESS_PORT: u16 = 5403;
+
 /// Options of the witness. The binary passes them on, as this crate does not link it.
 #[derive(Clone, Debug, clap::Args)]
 pub struct WitnessArgs {
@@ -157,7 +160,7 @@ pub struct WitnessArgs {
     #[arg(long)]
     pub listen: Option<std::net::IpAddr>,
     /// The TCP port to listen on
-    #[arg(long, default_value_t = 5403)]
+    #[arg(long, default_value_t = WITNESS_PORT)]
     pub port: u16,
     /// Whether connections use TLS
     #[arg(long, value_enum, default_value_t = Tls::On)]

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use crm_executor::environment::NATIVE_PROVIDER;
 use crm_executor::{Operation, Outcome};
+use crm_readiness::paths::{Need, Tried};
 use crm_service::Remedy;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -43,6 +44,8 @@ pub enum Question {
     Calls(Vec<Call>),
     /// Which services could not start there, by their own tests of their configuration. That includes those that run.
     Obstacles,
+    /// Whether the other nodes reach its ports now: those of the configuration, and these of the named nodes.
+    Paths(Vec<(String, Need)>),
 }
 
 /// One node's answer to the [`Question`] of the same name.
@@ -56,6 +59,7 @@ pub enum Answer {
     Calls(BTreeMap<usize, Outcome>),
     /// The reason, by the name of the primitive or bundle.
     Obstacles(BTreeMap<String, String>),
+    Paths(Tried),
 }
 
 /// Why a node has not answered.
@@ -89,6 +93,8 @@ impl Question {
             Question::Host(_) => Duration::from_secs(6),
             // Other programs read these logs, and a watchdog's driver may have to be loaded.
             Question::ResourceLog(_) | Question::Watchdog { .. } => Duration::from_secs(10),
+            // A trial in progress has to end first, and a closed port takes a look at the firewall.
+            Question::Paths(_) => Duration::from_secs(15),
             Question::Calls(_) | Question::Obstacles => CALLS_TIME + Duration::from_secs(3),
         }
     }

@@ -148,6 +148,8 @@ struct Daemon {
     unit_guard: unit_guard::UnitGuard,
     readiness: readiness::ReadinessJobs,
     servers: servers::ServersDriver,
+    paths: crm_runner::paths::PathJobs,
+    shortages: crm_runner::shortage::Sampler,
     evidence: EvidenceFile,
     examinations: examinations::Examinations,
     remote_nodes: RemoteNodes,
@@ -205,22 +207,26 @@ impl Daemon {
             self.heartbeat.beat();
             let wait = Step::HostChecks.run(|| self.check_host());
 
-            let mut first_request = None;
+            let (mut first_event, mut first_request) = (None, None);
+            let wake_at = std::time::Instant::now() + wait;
             tokio::select! {
                 biased;
                 signalled = signals.next() => match signalled {
                     Signalled::Shutdown => self.input(Input::Shutdown),
                     Signalled::Verbose(on) => self.log.set_verbose(on),
                 },
-                Some(incoming) = self.receiver.recv() => {
-                    self.handle_incoming(incoming);
-                    for _ in 1..EVENTS_PER_ITERATION {
-                        let Some(incoming) = self.receiver.try_recv() else { break };
-                        self.handle_incoming(incoming);
-                    }
-                }
+                Some(incoming) = self.receiver.recv() => first_event = Some(incoming),
                 Some(request) = self.requests.next() => first_request = Some(request),
                 () = tokio::time::sleep(wait) => {}
+            }
+            self.shortages.note_delay(wake_at.elapsed());
+
+            if let Some(first) = first_event {
+                self.handle_incoming(first);
+                for _ in 1..EVENTS_PER_ITERATION {
+                    let Some(incoming) = self.receiver.try_recv() else { break };
+                    self.handle_incoming(incoming);
+                }
             }
 
             // Serve tools in every iteration. The `select!` prefers events, so a busy cluster would

@@ -14,6 +14,7 @@ mod status;
 pub(crate) mod voting;
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -46,6 +47,18 @@ impl Ring {
     /// Starts a thread that reports faults of the ring's network addresses to the node.
     pub(crate) fn watch_addresses(&self, inputs: crm_runner::Inputs) -> std::io::Result<()> {
         addresses::watch(Arc::downgrade(&self.transport), Arc::clone(&self.config), inputs)
+    }
+
+    /// `None` on Corosync, whose own tools add nodes.
+    pub(crate) fn join_port(&self) -> Option<u16> {
+        self.library_clients.as_ref()?;
+        Some(self.config.lock().unwrap_or_else(std::sync::PoisonError::into_inner).port(0))
+    }
+
+    /// A function that resolves this node's first address, which may block.
+    pub(crate) fn own_address(&self, local: NodeId) -> impl FnOnce() -> Option<IpAddr> + use<> {
+        let config = Arc::clone(&self.config);
+        move || addresses::first_of(&config, local)
     }
 
     /// Leaves the ring, so that the others do not have to wait for a timeout.

@@ -13,17 +13,27 @@ use cib_model::server_settings::{self, Settings};
 use cib_model::{Attrs, INFINITY, Model, ResourceDef, Role, Time, text};
 use cib_xml::Doc;
 use crm_executor::Agent;
+use crm_procedures::Workloads;
+use crm_readiness::paths::Need;
 use crm_scheduler::overview::{NodeSort, Overview, RscView, overview};
 pub use crm_servers::Server;
 
 use self::addresses::Addresses;
 use crate::services::{self, Service, lineage, parameters};
 
-/// The servers of a CIB, as one node has to see them.
-pub fn list(cib: &Arc<Doc>, now: Time, node: &str) -> Vec<Server> {
+/// The servers of a CIB, as one node has to see them, and the ports that it needs for all its services.
+pub fn list(
+    workloads: Workloads,
+    cib: &Arc<Doc>,
+    now: Time,
+    node: &str,
+) -> (Vec<Server>, Vec<Need>) {
     let view = overview(Arc::new(Model::from_doc(cib, now)), now);
     let node = view.nodes.iter().position(|known| *known.name == *node);
-    all(cib, &view, node)
+
+    let servers = all(cib, &view, node);
+    let needs = node.map(|node| crate::paths::needs(workloads, cib, &view, node, &servers));
+    (servers, needs.unwrap_or_default())
 }
 
 /// With the parameters that they have on `node`.
@@ -176,7 +186,7 @@ pub(crate) fn test_of(def: &ResourceDef, params: &Attrs) -> Option<Test> {
 }
 
 /// The bans of `resource move` and of a drill pass, and the service then comes back.
-fn allowed_nodes(view: &Overview, ix: usize) -> BTreeSet<String> {
+pub(crate) fn allowed_nodes(view: &Overview, ix: usize) -> BTreeSet<String> {
     let is_opt_in = !view.model().options.flag("symmetric-cluster");
     let own = lineage(view, ix).flat_map(|ix| &view.resources[ix].locations);
     let lasting = own.map(|at| &view.locations[*at]).filter(|location| {

@@ -37,6 +37,10 @@ pub const CRASH_LOOP_END: &str = "crash-loop-end";
 pub const DRILL_STEP: &str = "drill-step";
 pub const DRILL_STEP_END: &str = "drill-step-end";
 
+/// Stands for the resource in a [`Kind::Output`] whose lines say what its author was short of. The id of a resource that
+/// has failed may follow, so that each has a rate limit of its own.
+pub const SHORTAGE: &str = "#shortage ";
+
 /// Maximum number of log lines of each source in an event.
 pub const LINES_MAX: usize = 30;
 /// Maximum length of such a line, in bytes.

@@ -6,9 +6,11 @@
 #![forbid(unsafe_code)]
 
 mod boot;
+pub mod firewall;
 pub mod guard;
 mod listeners;
 pub mod person;
+pub mod probes;
 mod unit_files;
 
 use std::io::ErrorKind;

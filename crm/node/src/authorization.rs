@@ -76,9 +76,9 @@ pub(crate) fn authorize(
             Some(Question::Watchdog { test }) => {
                 authorize(workloads, cib, who, &Request::Watchdogs { test })
             }
-            Some(Question::Host(_) | Question::Calls(_) | Question::Obstacles) => {
-                acls_if(is_restricted(cib, who))
-            }
+            Some(
+                Question::Host(_) | Question::Calls(_) | Question::Obstacles | Question::Paths(_),
+            ) => acls_if(is_restricted(cib, who)),
             Some(Question::Log { .. } | Question::ResourceLog(_)) | None => unfiltered("log"),
         },
         Request::History { .. } => unfiltered("history"),

@@ -164,6 +164,9 @@ pub trait Driver {
     /// Starts a job for the servers. It is called only after [`Node::with_servers`](crate::Node::with_servers).
     fn care_for_servers(&mut self, _job: crate::ServersJob) {}
 
+    /// Starts a job for a trial of ports. It is called only after [`Node::with_paths`](crate::Node::with_paths).
+    fn try_paths(&mut self, _job: crm_readiness::paths::Job) {}
+
     /// Computes a plan, then sends [`Input::Planned`].
     fn schedule(&mut self, plan: u32, cib: Arc<Doc>, now: Time);
 
@@ -308,6 +311,7 @@ pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
             return Some(Input::Examined(inquiry, Answer::Logs(vec![driver.read_log(span)])));
         }
         Effect::Servers(job) => driver.care_for_servers(job),
+        Effect::Paths(job) => driver.try_paths(job),
         Effect::KeepEvidence(records) => driver.save_evidence(records),
         Effect::AskForObjections => driver.ask_for_objections(),
         Effect::LeaveRing => driver.leave_ring(),

@@ -164,6 +164,8 @@ enum Message {
     Drill(crm_api::drill::Order),
     /// The files of ordinary servers.
     Servers(crm_servers::Message),
+    /// A trial of the sender's ports.
+    Paths(crm_readiness::paths::Message),
 }
 
 /// The largest message that a node sends, encoded, in bytes. A larger one is refused before it is
@@ -338,6 +340,8 @@ pub enum Input {
     Checked(CheckId, Verdict),
     /// The result of an [`Effect::Servers`], or a job of systemd that concerns a server.
     Servers(crm_servers::Input),
+    /// The result of an [`Effect::Paths`], or the ports that [`ServersJob::List`] has found.
+    Paths(PathsInput),
     /// Leave the cluster gracefully.
     Shutdown,
     /// The result of [`Effect::AskForObjections`].
@@ -370,10 +374,14 @@ pub enum ReadinessJob {
     Cancel(CheckId),
 }
 
+/// An input for the trials of this node's ports.
+pub type PathsInput = crm_readiness::paths::Input<Box<Inquiry>>;
+
 /// Background work for the checks and the files of this host's servers. Results are sent as [`Input::Servers`].
 pub enum ServersJob {
-    /// Derive a node's servers from a CIB.
+    /// Derive a node's servers from a CIB, and the ports that it needs.
     List {
+        workloads: crm_procedures::Workloads,
         cib: Arc<Doc>,
         now: Time,
         node: String,
@@ -473,6 +481,7 @@ pub enum Effect {
     /// Start or cancel a check of failover readiness.
     Readiness(ReadinessJob),
     Servers(ServersJob),
+    Paths(crm_readiness::paths::Job),
     /// Compute a plan, then send [`Input::Planned`] with the same `plan` number.
     Schedule {
         plan: u32,

@@ -40,6 +40,7 @@ mod not_ready;
 mod objections;
 mod observed;
 mod own_messages;
+mod paths;
 mod pending_requests;
 mod ping;
 mod plan_request;
@@ -156,6 +157,8 @@ pub struct Node {
     readiness: Option<crm_readiness::Checker>,
     /// The checks and the files of ordinary servers; `None` without [`Node::with_servers`].
     servers: Option<crm_servers::Servers>,
+    /// The trials of this node's ports; `None` without [`Node::with_paths`].
+    paths: Option<crm_readiness::paths::Paths<Box<crate::Inquiry>>>,
 
     // Work that waits for the ring, the store or the fencer.
     own_messages: OwnMessages,
@@ -330,6 +333,7 @@ impl Node {
             may_inherit_waits: true,
             readiness: None,
             servers: None,
+            paths: None,
             restricted_reloads: BTreeSet::new(),
             fatal_errors: FatalErrors::default(),
             recorded_requests: 0,
@@ -483,6 +487,7 @@ impl Node {
                 self.readiness_input(now, crm_readiness::Input::Checked(id, verdict))
             }
             Input::Servers(input) => self.servers_input(now, input),
+            Input::Paths(input) => self.paths_input(now, input),
             Input::Shutdown => self.shut_down(now),
             Input::Objections(objections) => self.heard_objections(now, objections),
         }
@@ -557,6 +562,7 @@ impl Node {
         if let Some(servers) = &mut self.servers {
             servers.handle_timeout(now);
         }
+        self.paths_timeout(now);
         self.vote_wait_timeout(now);
         self.roll_back(now);
         self.procedures_timeout(now);
@@ -601,6 +607,7 @@ impl Node {
             self.secrets.poll_timeout(),
             self.readiness.as_ref().and_then(crm_readiness::Checker::poll_timeout),
             self.servers.as_ref().and_then(crm_servers::Servers::poll_timeout),
+            self.paths.as_ref().and_then(crm_readiness::paths::Paths::poll_timeout),
             tool_deadline,
             self.watchdogs.poll_timeout(),
             self.unconfirmed_deadline(),
@@ -834,6 +841,7 @@ impl Node {
         self.pass_view_to_attributes(now, &previous, &members, &newcomers);
         self.report_failed_disks(&newcomers);
         self.pass_view_to_servers(now, &newcomers);
+        self.pass_view_to_paths(now);
         self.pass_on_bmc_addresses();
         self.update_standing(now);
 
@@ -920,6 +928,9 @@ impl Node {
             Ok(Message::Readiness(message)) => self.readiness_delivered(now, sender, message),
             Ok(Message::Servers(message)) => {
                 self.servers_input(now, crm_servers::Input::Delivered(name, message));
+            }
+            Ok(Message::Paths(message)) => {
+                self.paths_input(now, crm_readiness::paths::Input::Delivered(name, message));
             }
             Ok(Message::Name(name)) => self.named(now, sender, name),
             Ok(Message::Log | Message::Survey) => {}
@@ -1116,6 +1127,10 @@ impl Node {
             self.servers.as_mut().and_then(crm_servers::Servers::poll_effect)
         {
             self.servers_effect(now, effect);
+        } else if let Some(effect) =
+            self.paths.as_mut().and_then(crm_readiness::paths::Paths::poll_effect)
+        {
+            self.paths_effect(now, effect);
         } else if let Some(start) = self.take_held_start() {
             self.executor_effect(now, start);
         } else if let Some((node, effect)) = self.remotes.poll_effect() {
@@ -1234,7 +1249,9 @@ impl Node {
         self.controller.handle(now, crm_controller::Input::Options(controller_options));
         let interval = cib::verification_interval(options);
         self.fencer.handle(now, crm_fencer::Input::VerifyEvery(interval));
-        self.readiness_input(now, crm_readiness::Input::Interval(cib::readiness_interval(options)));
+        let interval = cib::readiness_interval(options);
+        self.readiness_input(now, crm_readiness::Input::Interval(interval));
+        self.paths_input(now, crm_readiness::paths::Input::Enabled(interval.is_some()));
     }
 
     /// Logs each unsupported item of the configuration, unless the previous call has found it too.

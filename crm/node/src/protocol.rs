@@ -27,7 +27,9 @@ impl Message {
             )
             | Message::ExpireWatchdog { .. } => 15,
             Message::Requested(_) | Message::Stakes(_) => 16,
-            Message::Drill(crm_api::drill::Order::Found(_)) | Message::Servers(_) => 18,
+            Message::Drill(crm_api::drill::Order::Found(_))
+            | Message::Servers(_)
+            | Message::Paths(_) => 18,
             Message::Inquiry(_) | Message::Clock(_) | Message::Drill(_) => 17,
             _ => 10,
         }
@@ -50,6 +52,7 @@ impl Message {
                 | Message::Inquiry(_)
                 | Message::Clock(_)
                 | Message::Servers(_)
+                | Message::Paths(_)
                 | Message::Readiness(
                     crm_readiness::Message::Update { .. }
                         | crm_readiness::Message::Starts(_)

@@ -22,4 +22,6 @@ pub struct Replicated {
     /// The nodes that the scheduler would not promote in a switchover, each with the reason. Only procedures are
     /// told these.
     pub barred: BTreeMap<String, String>,
+    /// The nodes that the clients or the other servers could not reach, each with the reason and the remedy.
+    pub unreachable: BTreeMap<String, String>,
 }

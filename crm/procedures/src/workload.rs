@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 
+use cib_model::Attrs;
 use cib_store::Requester;
 use cib_xml::Doc;
 use crm_api::Request;
@@ -83,6 +84,9 @@ pub trait Replication {
     /// What the servers on the `survivors` would do if all others were lost now.
     fn foresee(&self, cib: &Doc, service: &Replicated, survivors: &BTreeSet<&str>) -> Survival;
 
+    /// The port at which the server on a node is reached. `parameters` are those that it has there.
+    fn port(&self, cib: &Doc, id: &str, node: &str, parameters: &Attrs) -> Option<ServerPort>;
+
     /// Whether a procedure of its own changes the primary. Otherwise constraints do.
     fn has_switchover(&self) -> bool {
         false
@@ -100,6 +104,15 @@ pub trait Replication {
 
     /// The id of the service whose server a node attribute interrupts on purpose.
     fn interrupted_by<'a>(&self, attribute: &'a str, value: &str) -> Option<&'a str>;
+}
+
+/// The TCP port of a replicated service on one node.
+pub struct ServerPort {
+    pub number: u16,
+    /// The address for the replication, if that is not the node's first one in the ring.
+    pub address: Option<IpAddr>,
+    /// Whether each server connects to the primary, as the clients do. Otherwise two servers share one connection.
+    pub is_for_clients: bool,
 }
 
 /// The action `survey` of a built-in agent, which returns once the primary on its node has published a new report.

@@ -6,13 +6,18 @@
 //!
 //! Invariant: results and records are kept outside the CIB and the node attributes. They cannot cause a
 //! transition, count as a failure, or appear in the output of the compatible tools.
+//!
+//! Two further facts about a host are node attributes, because they exist only while something is wrong: which of its
+//! ports the other nodes cannot reach ([`paths`]), and what it is short of ([`shortage`]).
 
 #![forbid(unsafe_code)]
 
 mod check;
 mod checker;
 mod evidence;
+pub mod paths;
 mod replica;
+pub mod shortage;
 mod starts;
 #[cfg(test)]
 mod tests;

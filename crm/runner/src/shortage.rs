@@ -3,10 +3,14 @@
 //! No agent can say that one of its commands could not be run: a script takes that for "not running", or exits with
 //! any code. So the host itself is examined right after each answer that is not a success.
 
+mod sampler;
+
 use std::io;
 
 use crm_executor::{Attempt, Operation, Outcome, Status, code};
 use tracing::debug;
+
+pub use sampler::Sampler;
 
 /// The outcome of an agent whose process could not be created.
 pub(crate) fn not_begun(operation: &Operation, error: &io::Error) -> Outcome {

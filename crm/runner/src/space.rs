@@ -11,7 +11,7 @@ const RUN: &str = "/run";
 const BYTES_MIN: u64 = 256 << 10;
 const FILES_MIN: u64 = 16;
 
-fn is_full() -> bool {
+pub(crate) fn is_full() -> bool {
     let Ok(space) = statvfs(RUN) else { return false };
 
     // A file system without a limit reports a total of zero.

@@ -295,14 +295,17 @@ impl Answers {
         let mut is_anything_missing = false;
         for running in self.running.values_mut() {
             let Some(server) = running.watch.server().cloned() else { continue };
-            let was_replaced = running.watch.report.is_replaced;
+            let earlier = running.watch.report.clone();
             let mut own = ports::owned(&server, &units, listeners);
+            if !own.is_empty() {
+                running.watch.report.listens = ports::public(&own);
+            }
             own.retain(|listener| ports::request_for(listener).is_some());
             if running.watch.set_listeners(&own) {
                 running.attempt = Attempt::Due(now);
                 no_later_than(&mut self.wake_at, now);
             }
-            self.has_new_reports |= running.watch.report.is_replaced != was_replaced;
+            self.has_new_reports |= running.watch.report != earlier;
             is_anything_missing |= running.watch.processes.is_empty();
         }
 

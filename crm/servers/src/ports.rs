@@ -6,13 +6,16 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use cib_model::server_check::{Check, Protocol, Request};
 use cib_model::{base_name, unit_name};
-use crm_api::inquiry::Listener;
+use crm_api::inquiry::{EPHEMERAL_PORTS_FROM, Listener};
 use crm_executor::environment::NATIVE_PROVIDER;
+use crm_readiness::paths::Port;
 
 use crate::server::Server;
 
 /// More ports of one server say little more about it.
 const PORTS_MAX: usize = 4;
+/// The same for the ports whose paths are tried.
+const PUBLIC_PORTS_MAX: usize = 16;
 const DNS_PORT: u16 = 53;
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
@@ -69,6 +72,20 @@ pub fn owned<'a>(
         server.names.contains(&listener.program)
     };
     listeners.iter().filter(is_owned).collect()
+}
+
+/// The ports of these sockets that other hosts could use. A high one mostly changes with each start, so it counts only
+/// if there is no other.
+pub(crate) fn public(own: &[&Listener]) -> BTreeSet<Port> {
+    let public = own.iter().filter(|listener| !listener.address.ip().is_loopback());
+    let port =
+        |listener: &&Listener| Port { number: listener.address.port(), is_udp: listener.is_udp };
+    let mut ports = BTreeSet::from_iter(public.map(port));
+
+    if ports.first().is_some_and(|port| port.number < EPHEMERAL_PORTS_FROM) {
+        ports.retain(|port| port.number < EPHEMERAL_PORTS_FROM);
+    }
+    ports.into_iter().take(PUBLIC_PORTS_MAX).collect()
 }
 
 /// The harmless request for a socket; `None` for one that has none.

@@ -2,9 +2,10 @@
 //!
 //! Every reader of the CIB sees them, so they have neither the contents of files nor their digests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::server_check::Certificate;
+use crm_readiness::paths::Port;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +24,9 @@ pub struct AnswerReport {
     /// The ports on which it has answered without an error, or has accepted a connection.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<u16>,
+    /// The ports that other hosts could use, which each of its nodes must let in.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub listens: BTreeSet<Port>,
     /// Of those that it serves, the one that ends first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate: Option<Certificate>,
@@ -100,9 +104,8 @@ impl Paths {
     /// `None` if there are none. A directory is left out if the list has something in it.
     pub fn of(all: impl IntoIterator<Item = impl AsRef<str>>) -> Option<Paths> {
         let all = Vec::from_iter(all.into_iter().map(|path| path.as_ref().to_owned()));
-        let parents = std::collections::BTreeSet::from_iter(
-            all.iter().filter_map(|path| Some(path.rsplit_once('/')?.0)),
-        );
+        let parents =
+            BTreeSet::from_iter(all.iter().filter_map(|path| Some(path.rsplit_once('/')?.0)));
         let leaves = Vec::from_iter(all.iter().filter(|path| !parents.contains(path.as_str())));
 
         let first = leaves.iter().take(PATHS_MAX).map(|path| (*path).clone()).collect();

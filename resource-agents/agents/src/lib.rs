@@ -38,6 +38,7 @@ mod vip;
 
 pub use copy_links::ensure_self_contained;
 pub use ocf::ExitCode;
+pub use vip::frame::transport_checksum;
 pub use vip::own::{adopt_address, needed_address, node_address};
 pub use vip::watch::{Fault, Findings, Watcher};
 

@@ -4,7 +4,7 @@ mod announce;
 mod binding;
 mod config;
 mod connection_cache;
-mod frame;
+pub(crate) mod frame;
 mod gateway;
 pub(crate) mod own;
 mod place;

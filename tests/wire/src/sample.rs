@@ -115,6 +115,11 @@ impl<'de> Deserializer<'de> for &mut Maker {
         Err(Error::custom("postcard needs to know the type"))
     }
 
+    /// As postcard, so that an IP address is an enum of bytes.
+    fn is_human_readable(&self) -> bool {
+        false
+    }
+
     forward_to_deserialize_any! { identifier ignored_any }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {

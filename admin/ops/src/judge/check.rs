@@ -54,6 +54,7 @@ struct Input<'a> {
 /// # Errors
 /// If ACLs restrict the user; others as [`Cluster::ask`].
 pub fn run(cluster: &mut Cluster, mut host: Host) -> anyhow::Result<Report> {
+    crate::state::paths::refresh(cluster)?;
     let state = readiness::read(cluster)?;
     let fence_readiness = state.fence_readiness.clone();
     let surroundings = if state.is_live {

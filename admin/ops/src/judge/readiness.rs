@@ -44,6 +44,7 @@ pub fn recheck(cluster: &mut Cluster) -> anyhow::Result<()> {
     }
     cluster.ask(Request::RepeatFailoverChecks)?;
     let since = Instant::now();
+    crate::state::paths::refresh(cluster)?;
     loop {
         let began = Instant::now();
         let ClusterState { facts, view, .. } = read(cluster)?;

@@ -37,11 +37,14 @@ impl Hosts {
 }
 
 /// A node's name, and what it has answered.
-type NodeAnswer = (String, Result<Answer, Silence>);
+pub(super) type NodeAnswer = (String, Result<Answer, Silence>);
 
 /// Each node's answer. `None` if no question can be put: to a file, on a remote node, or by a
 /// user who lacks the right.
-fn ask(cluster: &mut Cluster, question: &Question) -> anyhow::Result<Option<Vec<NodeAnswer>>> {
+pub(super) fn ask(
+    cluster: &mut Cluster,
+    question: &Question,
+) -> anyhow::Result<Option<Vec<NodeAnswer>>> {
     if !cluster.is_live() {
         return Ok(None);
     }

@@ -21,6 +21,7 @@ use crm_procedures::guard::{self, Objection, Rule, listed};
 use crm_scheduler::disruption;
 
 use crate::shared::edit::after;
+use crate::state::paths;
 use crate::state::{facts, node};
 use crate::writing::accounts::Accounts;
 use crate::{Cluster, ErrorKind};
@@ -150,11 +151,23 @@ pub(crate) fn check(
     after: &Doc,
     accounts: &mut Accounts,
 ) -> anyhow::Result<Verdict> {
+    let refreshed = if may_move(before, after) { paths::refresh(cluster)? } else { None };
+    let before = refreshed.as_ref().unwrap_or(before);
+
     if !needs_check(before) {
         return Ok(Verdict::default());
     }
     let facts = facts::with_cib(cluster, before.clone())?;
     check_with_facts(cluster, facts, after, accounts)
+}
+
+/// Whether a change is of a kind that moves services, such as a ban or a standby. Any other is judged by the latest
+/// periodic trial of the nodes' ports.
+fn may_move(before: &Doc, after: &Doc) -> bool {
+    ["constraints", "nodes"].into_iter().any(|name| {
+        let sections = [before, after].map(|cib| cib_model::section(cib.root(), name));
+        matches!(sections, [Some(old), Some(new)] if !old.is_written_as(new))
+    })
 }
 
 /// A change that replaces a primary is judged by an account that it gives now.

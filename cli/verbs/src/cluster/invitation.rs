@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
 use admin_base::ssh::{Login, Options};
-use admin_bootstrap::firewall::{self, Role};
+use admin_bootstrap::firewall::{self, Port};
 use admin_bootstrap::host::Host;
 use admin_bootstrap::invitation::{Channel, Invitation, TokenUses};
 use anyhow::{Context, bail};
@@ -148,7 +148,8 @@ impl Logins {
 
     pub(super) fn check(&self) -> anyhow::Result<()> {
         let Ok(failure) = self.0.try_recv() else { return Ok(()) };
-        bail!("{failure}.{} Correct that, and run the command again", firewall::advice(Role::Node))
+        let ports = [false, true].map(|is_udp| Port { number: PORT, is_udp });
+        bail!("{failure}.{} Correct that, and run the command again", firewall::advice(&ports))
     }
 
     /// Waits for a host that has the token. `None` if that has expired.

@@ -2,7 +2,6 @@
 
 use std::net::{SocketAddr, ToSocketAddrs};
 
-use admin_bootstrap::firewall::{Firewall, Role};
 use admin_bootstrap::host;
 use admin_bootstrap::links::{self, Presence};
 use anyhow::bail;
@@ -55,16 +54,6 @@ pub(super) fn check(
                 ),
             ),
         }
-    }
-
-    if let Some(firewall) = Firewall::blocking(Role::Node) {
-        note(
-            json,
-            &format!(
-                "On this host, {firewall} seems to block the other nodes: {}.",
-                firewall.remedy(Role::Node)
-            ),
-        );
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use admin_bootstrap::conf::{self, NewNode};
-use admin_bootstrap::firewall::{self, Role};
+use admin_bootstrap::firewall;
 use admin_bootstrap::host::{self, Host};
 use admin_bootstrap::invitation::TokenUses;
 use admin_bootstrap::service::{Action, has_systemd};
@@ -430,7 +430,7 @@ fn invite_other_nodes(session: &mut Session, verb: &Setup, config: &Config) -> a
                 "{name} has its files, but has not joined. Check that its daemon runs, and that the firewall of this \
                  host accepts UDP port {}.{}",
                 config.port(0),
-                firewall::advice(Role::Node)
+                firewall::advice_for_node(config)
             );
             ensure!(!verb.ssh, "{text} Then run the command again");
             note(json, &text);

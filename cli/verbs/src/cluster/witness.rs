@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use admin_bootstrap::conf::{self, DEVICE, DeviceOption};
-use admin_bootstrap::firewall::{self, Role};
+use admin_bootstrap::firewall::{self, Port};
 use admin_bootstrap::host::{self, Host};
 use admin_bootstrap::invitation::TokenUses;
 use admin_bootstrap::service::has_systemd;
@@ -83,7 +83,7 @@ pub(crate) fn join(json: bool) -> anyhow::Result<()> {
             command!("systole witness").with(witness::ARGUMENTS.split(' '))
         );
     }
-    text += &firewall::advice(Role::Witness);
+    text += &firewall::advice(&[Port::tcp(crate::WITNESS_PORT)]);
     print_done(json, "configured", &[&cluster], &text);
     Ok(())
 }

@@ -12,7 +12,6 @@ use std::time::Duration;
 use admin_base::agents::Agent;
 use admin_base::dates::Date;
 use admin_base::rules::{self, Finding, Input, Surroundings, Topic, Unasked};
-use admin_bootstrap::firewall::{Firewall, Role};
 use admin_ops::fence::watchdog::is_on_corosync;
 use cib_model::{Model, ResourceDef, WATCHDOG_AGENT};
 use cib_xml::Doc;
@@ -72,7 +71,6 @@ pub(super) fn gather(conf: &Path, cib: Option<&Path>, depth: Depth, probes: &Pro
         installed: probes.build,
         others: others(),
         on_corosync: is_on_corosync(),
-        firewall: Firewall::blocking(Role::Node),
         watchdog: if (probes.is_container)() { None } else { watchdog(&environment) },
         disks: separate_paths(Path::new(SYS), disks),
         has_multipathd: succeeds("pidof", &["multipathd"]),

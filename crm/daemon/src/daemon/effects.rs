@@ -275,7 +275,11 @@ impl Driver for Daemon {
     }
 
     fn care_for_servers(&mut self, job: crm_node::ServersJob) {
-        self.servers.execute(job);
+        self.servers.execute(job, self.ring.join_port());
+    }
+
+    fn try_paths(&mut self, job: crm_readiness::paths::Job) {
+        self.paths.start(job, self.ring.own_address(self.node.local_id()));
     }
 
     fn save_input(&mut self) {

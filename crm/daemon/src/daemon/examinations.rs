@@ -73,7 +73,7 @@ impl Daemon {
                     None => None,
                 },
                 // The node and `crm_node::execute` answer these.
-                Question::Watchdog { .. } | Question::Log { .. } => None,
+                Question::Watchdog { .. } | Question::Log { .. } | Question::Paths(_) => None,
             };
             if let Some(answer) = answer {
                 inputs.send(Input::Examined(inquiry, answer)).await;

@@ -4,7 +4,8 @@ use std::io;
 use std::path::Path;
 
 use crm_logging::panics;
-use crm_node::{Input, ServersJob};
+use crm_node::{Input, PathsInput, ServersJob};
+use crm_readiness::paths::Need;
 use crm_runner::Inputs;
 use crm_runner::servers::ServerJobs;
 use crm_servers::Comparisons;
@@ -46,18 +47,23 @@ impl ServersDriver {
         (driver, stored.unwrap_or_default())
     }
 
-    pub(super) fn execute(&self, job: ServersJob) {
+    /// A host that joins the cluster connects to `join_port`.
+    pub(super) fn execute(&self, job: ServersJob, join_port: Option<u16>) {
         match job {
-            ServersJob::List { cib, now, node } => {
+            ServersJob::List { workloads, cib, now, node } => {
                 let (jobs, inputs) = (self.jobs.clone(), self.inputs.clone());
                 spawn_blocking(move || {
                     // A panic is logged, and leaves the servers unchecked.
-                    let listed = panics::contain(|| crm_health::servers::list(&cib, now, &node));
-                    if let Ok(servers) = &listed {
+                    let list = || crm_health::servers::list(workloads, &cib, now, &node);
+                    let listed = panics::contain(list);
+                    if let Ok((servers, _)) = &listed {
                         jobs.keep_only(servers);
                     }
-                    let listed = crm_servers::Input::Listed(listed.unwrap_or_default());
-                    inputs.send_from_thread(Input::Servers(listed));
+
+                    let (servers, mut needs) = listed.unwrap_or_default();
+                    needs.extend(join_port.map(Need::of_join));
+                    inputs.send_from_thread(Input::Servers(crm_servers::Input::Listed(servers)));
+                    inputs.send_from_thread(Input::Paths(PathsInput::Listed(needs)));
                 });
             }
             ServersJob::Run(job) => self.jobs.start(job),

@@ -154,6 +154,7 @@ impl Daemon {
         .with_self_fencing(self_fencing)
         .with_evidence(records)
         .with_servers(comparisons)
+        .with_paths()
         .with_system_uuid(&crm_runner::fence::system_uuid());
 
         // Accept tools. Their requests wait until the main loop runs.
@@ -204,7 +205,7 @@ impl Daemon {
             follows_crash: crash_marker.follows_crash,
             last_lines: last_lines.unwrap_or_default(),
         };
-        let incidents = Incidents::start(&options.state_dir, setup)
+        let (incidents, shortages) = Incidents::start(&options.state_dir, setup)
             .context("cannot start the incident log's thread")?;
 
         Ok(Daemon {
@@ -222,6 +223,8 @@ impl Daemon {
             reboot_worker: RebootWorker::new(options.run_dir.clone(), options.state_dir.clone()),
             readiness: ReadinessJobs::new(agents.clone(), sender.inputs()),
             servers,
+            paths: crm_runner::paths::PathJobs::new(sender.inputs()),
+            shortages,
             evidence: evidence_file,
             examinations: super::examinations::Examinations::default(),
             incidents,

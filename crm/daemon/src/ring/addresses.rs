@@ -1,6 +1,7 @@
 //! Publishes the faults of the ring's addresses as node attributes, so that health can name why a link is down.
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::thread;
@@ -9,7 +10,8 @@ use std::time::Duration;
 use crm_api::faults::BAD_ADDRESS;
 use crm_node::{Input, Observed};
 use crm_runner::Inputs;
-use membership_conf::Config;
+use membership_base::NodeId;
+use membership_conf::{Config, choose_address};
 use membership_transport::{AddressFault, Membership, Status, address_faults};
 
 /// An address fault lasts until an operator repairs it, so a report within seconds is soon enough.
@@ -43,6 +45,13 @@ pub(super) fn watch(
         }
     };
     thread::Builder::new().name("ring-addresses".to_owned()).spawn(poll).map(drop)
+}
+
+pub(super) fn first_of(config: &SharedConfig, node: NodeId) -> Option<IpAddr> {
+    let config = config.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let name = config.node(node)?.addresses.values().next()?;
+    let found = Vec::from_iter((name.as_str(), 0).to_socket_addrs().ok()?);
+    Some(choose_address(&found, config.totem.ip_version.as_deref())?.ip())
 }
 
 fn status_of(ring: &dyn Membership) -> Option<Status> {

@@ -11,10 +11,12 @@ use std::time::Duration;
 use cib_model::base_name;
 use common_fs::durable::{self, Access};
 use crm_api::{Response, exit};
-use crm_history::incident::{Effect, Event, Input, Kind, LINES_MAX, Replica};
+use crm_history::incident::{Effect, Event, Input, Kind, LINES_MAX, Replica, SHORTAGE};
 use crm_history::missed;
 use crm_logging::Log;
+use crm_readiness::shortage::Shortage;
 use crm_runner::fs::if_exists;
+use crm_runner::shortage::Sampler;
 use crm_runner::{Inputs, ServiceLogs};
 use tokio::sync::mpsc::Sender;
 
@@ -35,6 +37,7 @@ const REPORT_DELAY_MS: u64 = 2000;
 
 enum Job {
     Input(u64, Input),
+    Shortages(Vec<Shortage>),
     Read(Sender<Response>),
     Finish { is_clean: bool, done: mpsc::Sender<()> },
 }
@@ -56,12 +59,19 @@ pub(crate) struct Setup {
 pub(crate) struct Incidents(SyncSender<Job>);
 
 impl Incidents {
-    pub(crate) fn start(state_dir: &Path, setup: Setup) -> io::Result<Incidents> {
+    /// Also starts the sampler of this host's shortages, which are the causes of incidents.
+    pub(crate) fn start(state_dir: &Path, setup: Setup) -> io::Result<(Incidents, Sampler)> {
         let (jobs, queue) = mpsc::sync_channel(WAITING_MAX);
+        let own_jobs = jobs.clone();
+        let on_begin =
+            move |begun: &[Shortage]| _ = own_jobs.try_send(Job::Shortages(begun.into()));
+        let sampler = Sampler::start(setup.inputs.clone(), on_begin)?;
+
+        let own_sampler = sampler.clone();
         let directory = state_dir.join("systole");
         let thread = std::thread::Builder::new().name("systole-incident".to_owned());
-        thread.spawn(move || Worker::new(directory, setup).run(&queue))?;
-        Ok(Incidents(jobs))
+        thread.spawn(move || Worker::new(directory, setup, own_sampler).run(&queue))?;
+        Ok((Incidents(jobs), sampler))
     }
 
     pub(crate) fn handle(&self, at_ms: u64, input: Input) {
@@ -87,6 +97,7 @@ impl Incidents {
 struct Worker {
     directory: PathBuf,
     setup: Setup,
+    sampler: Sampler,
     replica: Replica,
     /// What the node's clock for this log shows when the time since the boot is zero. It is not the host's clock.
     clock_origin_ms: i64,
@@ -98,7 +109,7 @@ struct Worker {
 }
 
 impl Worker {
-    fn new(directory: PathBuf, mut setup: Setup) -> Worker {
+    fn new(directory: PathBuf, mut setup: Setup, sampler: Sampler) -> Worker {
         let stored =
             if_exists(common_fs::bounded::read(directory.join(FILE), super::RECORD_FILE_MAX));
         // Skip lines that were truncated by a crash or written by a later version.
@@ -115,6 +126,7 @@ impl Worker {
         let mut worker = Worker {
             directory,
             setup,
+            sampler,
             replica,
             clock_origin_ms: clock_origin_ms(wall_ms()),
             missed,
@@ -155,6 +167,7 @@ impl Worker {
             for job in std::iter::once(first).chain(queue.try_iter().take(WAITING_MAX)) {
                 match job {
                     Job::Input(at_ms, input) => self.handle(at_ms, input),
+                    Job::Shortages(begun) => self.record_shortages("", &begun),
                     Job::Read(answer) => {
                         reply(
                             &answer,
@@ -192,6 +205,8 @@ impl Worker {
                     self.replica.handle(self.now_ms(), Input::History { delayed, entries });
                 }
                 Effect::ReadOutput { resource, since_ms } => {
+                    self.record_shortages(&resource, &self.sampler.causes());
+
                     // The lines are dated by the host's clock.
                     let since_ms = wall_ms().saturating_sub(self.now_ms().saturating_sub(since_ms));
                     // The agent's last lines may still be queued.
@@ -209,6 +224,14 @@ impl Worker {
                         .handle(self.now_ms(), Input::Local(Kind::Output { resource, lines }));
                 }
             }
+        }
+    }
+
+    fn record_shortages(&mut self, failed: &str, shortages: &[Shortage]) {
+        if !shortages.is_empty() {
+            let lines = shortages.iter().map(|shortage| shortage.predicate(true)).collect();
+            let output = Kind::Output { resource: format!("{SHORTAGE}{failed}"), lines };
+            self.replica.handle(self.now_ms(), Input::Local(output));
         }
     }
 

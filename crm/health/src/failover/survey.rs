@@ -310,6 +310,9 @@ impl<'a> Survey<'a> {
                 Candidate::Excluded(format!("the node is in standby, and not ready: {reason}"))
             }
             _ if host.standby => Candidate::Excluded("the node is in standby".to_owned()),
+            (Candidate::Ready, None) => {
+                crate::shortages::doubt(host).map_or(Candidate::Ready, Candidate::Unknown)
+            }
             (checked @ Candidate::NotReady { .. }, _) | (checked, None) => checked,
             (_, Some(recorded)) => recorded.clone(),
         }
@@ -693,6 +696,10 @@ pub(crate) fn recorded(view: &Overview) -> BTreeMap<(&str, usize), Candidate> {
                 found.insert((id, node), Candidate::NotReady { reason: reason.to_owned(), remedy });
             }
         }
+    }
+    // A start succeeds in spite of a closed port, so the scheduler would not go on to another node.
+    for doubt in crate::paths::doubts(view) {
+        found.entry((doubt.id, doubt.node)).or_insert(Candidate::Unknown(doubt.text));
     }
     for (place, reason) in crate::servers::findings::doubts(view) {
         found.entry(place).or_insert(Candidate::Unknown(reason));

@@ -105,7 +105,12 @@ fn succession(
         }
     };
 
+    let unreachable = crate::paths::unreachable(&cluster.view, &service.id);
     for node in successors {
+        if let Some(reason) = unreachable.get(node) {
+            let cause = Cause::new(Need::Standby, reason.clone(), see_also);
+            return Effect::Unusable(cause.defect_if(true));
+        }
         if let Some(reason) = &service.members[node].unready {
             let reason = format!("{node} is not ready for the clients: {reason}");
             return Effect::Unusable(Cause::new(Need::Standby, reason, see_also).defect_if(true));

@@ -21,8 +21,8 @@ use super::migrations;
 use crate::failover::Candidate;
 use crate::forecast::{self, Event, Forecast, Need, Outcome};
 use crate::readiness::stranded;
-use crate::services;
 use crate::state::ClusterState;
+use crate::{paths, services};
 
 /// How long a node is expected back after a fence has rebooted it. A server with much memory needs minutes to boot.
 const REBOOT_S: u64 = 600;
@@ -49,6 +49,7 @@ pub fn may_object(workloads: Workloads, cib: &Doc) -> bool {
     disruption::is_guarded(cib)
         || !workloads.services(cib).is_empty()
         || migrations::are_possible(cib)
+        || paths::are_reported(cib)
 }
 
 /// Checks an operator's change from the CIB in `facts` to `after`.
@@ -57,7 +58,11 @@ pub fn check_change(workloads: Workloads, mut facts: Facts, after: &Doc) -> Verd
         facts.reports.clear();
     }
     let after = crate::preview::model(after, facts.now);
-    Checker::new(workloads, facts).check_model(&after, Sequel::None)
+    let cluster = Checker::new(workloads, facts);
+
+    let mut verdict = cluster.check_model(&after, Sequel::None);
+    verdict.objections.extend(cluster.check_paths(&after));
+    verdict
 }
 
 /// Checks that the resources that `is_meant` accepts may be probed again. That erases their history, which is all that
@@ -235,6 +240,26 @@ impl Checker {
         Some(Objection::new(Rule::Replication, reason))
     }
 
+    /// Whether a change moves a service to a node on which it would not be reached. A drill is not asked, because
+    /// finding that is its purpose.
+    fn check_paths(&self, after: &Arc<Model>) -> Option<Objection> {
+        let mut defects = paths::doubts(&self.view);
+        defects.retain(|doubt| doubt.is_defect);
+        if defects.is_empty() {
+            return None;
+        }
+
+        let anyway = self.plan(&self.model);
+        let planned = self.plan(after);
+        let served = services::running(&self.view);
+        let defect = defects.into_iter().find(|doubt| {
+            let node = &*self.view.nodes[doubt.node].name;
+            let leads_there = |plan: &[Change]| destinations(plan, doubt.id).any(|to| to == node);
+            served.contains(doubt.id) && leads_there(&planned) && !leads_there(&anyway)
+        })?;
+        Some(Objection::new(Rule::Outage, defect.text))
+    }
+
     /// Holds and disruption limits.
     fn check_protections(&self, after: &Arc<Model>) -> Vec<Objection> {
         if !self.has_protections() {
@@ -367,6 +392,7 @@ impl Checker {
         let mut objections = self.check_model(&drained, Sequel::None).objections;
         let outage = self.stranded_on(node).or_else(|| self.outage(node));
         objections.extend(outage.map(|reason| Objection::new(Rule::Outage, reason)));
+        objections.extend(self.check_paths(&drained));
         objections.extend(self.rebooting_node());
         objections
     }
@@ -470,6 +496,15 @@ fn restarts_server(plan: &[Change], id: &str) -> bool {
             && !change.blocked
             && change.what == "Restart"
     })
+}
+
+/// The nodes to which a plan moves a primitive, or its promoted role.
+fn destinations<'a>(plan: &'a [Change], id: &'a str) -> impl Iterator<Item = &'a str> {
+    let own =
+        plan.iter().filter(move |change| change.resource.as_deref().map(base_name) == Some(id));
+    let moves =
+        own.filter(|change| !change.blocked && change.from.is_some() && change.from != change.to);
+    moves.filter_map(|change| change.to.as_deref()).chain(promoted_node(plan, id))
 }
 
 /// The node on which a plan promotes an instance of a service.

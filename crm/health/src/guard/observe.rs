@@ -47,7 +47,8 @@ fn replicated(cluster: &ClusterState) -> BTreeMap<String, Replicated> {
     for service in &cluster.services {
         let id = &service.id;
         let barred = promotion::barred_from_switchover(cluster, id);
-        found.insert(id.clone(), Replicated { barred, ..cluster.replicated(id) });
+        let unreachable = crate::paths::unreachable(&cluster.view, id);
+        found.insert(id.clone(), Replicated { barred, unreachable, ..cluster.replicated(id) });
     }
     found
 }

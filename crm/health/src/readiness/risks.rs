@@ -17,6 +17,7 @@ pub fn problems(forecast: &Forecast<'_>, known: &[Problem]) -> Vec<Problem> {
 
     found.extend(uncleared_failures(forecast));
     found.extend(crate::servers::findings::risks(forecast.cluster));
+    found.extend(crate::paths::risks(&forecast.cluster.view));
     found.extend(crate::forecast::targets::problems(forecast));
 
     let explains = |problem: &&Problem| {

@@ -97,7 +97,7 @@ fn unserved(view: &Overview) -> Vec<Unserved<'_>> {
 }
 
 /// The addresses that move between the instances of a clone.
-fn addresses_before(view: &Overview, service: &Service<'_>) -> Vec<usize> {
+pub(crate) fn addresses_before(view: &Overview, service: &Service<'_>) -> Vec<usize> {
     if view.resources[service.top].def.kind != ResourceKind::Clone {
         return Vec::new();
     }

@@ -99,6 +99,8 @@ impl Health {
             crash_loops::add(&cluster.view, status, &mut problems);
             problems.extend(replicated::reported_by_agents(cluster));
             problems.extend(crate::servers::findings::problems(cluster));
+            problems.extend(crate::paths::problems(&cluster.view));
+            crate::shortages::add(&cluster.view, status, &mut problems);
         }
 
         problems.extend(nodes::fence_readiness(cluster));
@@ -134,7 +136,8 @@ impl Health {
             Some(Severity::Unknown) => State::Unknown,
             Some(Severity::Critical) => State::Critical,
         };
-        Health { state, summary: summary(&problems, status, parts), problems }
+        let summary = with_shortage(summary(&problems, status, parts), &problems);
+        Health { state, summary, problems }
     }
 
     /// The problems at the top of the status.
@@ -187,6 +190,16 @@ impl fmt::Display for Headline {
             write!(f, " As a result: {}", self.consequences.join(" "))?;
         }
         Ok(())
+    }
+}
+
+/// Monitoring systems show only the summary, and a host's shortage is what nobody would guess.
+fn with_shortage(summary: String, problems: &[Problem]) -> String {
+    let is_shortage =
+        |one: &&Problem| matches!(one.code, Code::NodeStarved | Code::StateDiskFailing);
+    match problems.iter().find(is_shortage) {
+        Some(shortage) => format!("{summary} {}", shortage.cause),
+        None => summary,
     }
 }
 

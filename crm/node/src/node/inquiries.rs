@@ -209,6 +209,9 @@ impl Node {
 
     /// Answers from this node's own state if that suffices, and otherwise has the driver look at the host.
     fn examine(&mut self, now: Instant, inquiry: Inquiry) {
+        if matches!(inquiry.question, Question::Paths(_)) {
+            return self.try_paths(now, inquiry);
+        }
         let Question::Watchdog { test } = &inquiry.question else {
             return self.effects.push_back(Effect::Examine(Box::new(inquiry)));
         };

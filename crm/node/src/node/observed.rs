@@ -29,6 +29,8 @@ impl Default for Observations {
             cib_model::clock_offset::PREFIX,
             crm_servers::report::ANSWER_PREFIX,
             crm_servers::report::FILES_PREFIX,
+            crm_readiness::paths::ATTRIBUTE,
+            crm_readiness::shortage::PREFIX,
         ];
         let prefixes = crm_api::faults::ALL.into_iter().chain(own);
         Observations {

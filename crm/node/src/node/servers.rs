@@ -77,6 +77,7 @@ impl Node {
         match effect {
             E::List => {
                 let job = ServersJob::List {
+                    workloads: self.setup.workloads,
                     cib: self.snapshot(),
                     now: self.local_time(now),
                     node: self.name().to_owned(),

@@ -130,7 +130,8 @@ impl Watch {
             self.ports.clear();
             self.others = OtherPorts::default();
             self.fault = None;
-            self.report = AnswerReport::default();
+            let listens = std::mem::take(&mut self.report.listens);
+            self.report = AnswerReport { listens, ..AnswerReport::default() };
             if is_news {
                 self.standing = Standing::Untried;
             }

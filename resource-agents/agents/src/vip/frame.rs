@@ -88,7 +88,7 @@ fn ethernet(to: Mac, from: Mac, kind: u16) -> Vec<u8> {
 
 /// The checksum over the pseudo-header (RFC 9293 §3.1, RFC 8200 §8.1) and the message, whose own
 /// checksum field is zero.
-pub(super) fn transport_checksum(from: IpAddr, to: IpAddr, protocol: u8, message: &[u8]) -> u16 {
+pub fn transport_checksum(from: IpAddr, to: IpAddr, protocol: u8, message: &[u8]) -> u16 {
     let octets = |ip: IpAddr| match ip {
         IpAddr::V4(ip) => ip.octets().to_vec(),
         IpAddr::V6(ip) => ip.octets().to_vec(),

@@ -1,46 +1,16 @@
 //! A healthy host that is short of something for a while: none of it costs a node, or prevents a failover.
 
-use std::fs;
-use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use tests_lab::{Database, DiskFault};
+use tests_lab::{ControlGroup, Database, DiskFault};
 
 use super::{assert_no_failures, problem, start};
 
 const DISK: &str = "/var/lib/postgresql";
 
-/// Lets no process of a node create another, or a thread, until it is dropped. Needs cgroup v1.
-struct NoForks(PathBuf);
-
-impl NoForks {
-    const CONTROLLER: &str = "/sys/fs/cgroup/pids";
-
-    fn on(db: &Database, node: &str) -> NoForks {
-        let group = Path::new(NoForks::CONTROLLER).join(format!("no-forks-{}", std::process::id()));
-        fs::create_dir(&group).unwrap();
-        fs::write(group.join("pids.max"), "1").unwrap();
-
-        for (pid, _) in db.processes(node).unwrap() {
-            // An agent may have ended meanwhile.
-            let _ = fs::write(group.join("cgroup.procs"), pid.to_string());
-        }
-        NoForks(group)
-    }
-
-    fn refusals(&self) -> u32 {
-        let events = fs::read_to_string(self.0.join("pids.events")).unwrap();
-        events.trim().strip_prefix("max ").unwrap().parse().unwrap()
-    }
-}
-
-impl Drop for NoForks {
-    fn drop(&mut self) {
-        for pid in fs::read_to_string(self.0.join("cgroup.procs")).unwrap_or_default().lines() {
-            let _ = fs::write(Path::new(NoForks::CONTROLLER).join("cgroup.procs"), pid);
-        }
-        let _ = fs::remove_dir(&self.0);
-    }
+/// Lets no process of a node create another, or a thread.
+fn no_forks(db: &Database, node: &str) -> ControlGroup {
+    ControlGroup::of(db, node, "pids.max", "1").unwrap()
 }
 
 fn server_start(db: &Database, node: &str) -> String {
@@ -56,14 +26,14 @@ fn failing_forks_interrupt_neither_a_primary_nor_a_switchover() {
     let started = server_start(&db, &primary);
     let since = Instant::now();
 
-    let limit = NoForks::on(&db, &primary);
+    let limit = no_forks(&db, &primary);
     db.stays(Duration::from_secs(8), "no node is fenced", || db.fenced(since).is_empty());
-    assert!(limit.refusals() > 0);
+    assert_ne!(limit.read("pids.events").unwrap().trim(), "max 0");
     drop(limit);
     assert_eq!(db.wait_redundant(), primary);
     assert_eq!(server_start(&db, &primary), started);
 
-    let limit = NoForks::on(&db, &primary);
+    let limit = no_forks(&db, &primary);
     db.must_sh(other, &format!("crm_attribute --node {primary} --name standby --update on"));
     db.stays(Duration::from_secs(5), "no node is fenced", || db.fenced(since).is_empty());
     drop(limit);
@@ -171,4 +141,31 @@ fn a_file_system_that_is_frozen_for_a_snapshot_causes_no_failover() {
     assert_eq!(db.wait_redundant(), primary);
     assert_eq!(server_start(&db, &primary), started);
     assert_no_failures(&db, &primary);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn the_kernel_kills_a_query_before_the_server_and_the_incident_says_so() {
+    let db = start("db-memory", 2, "");
+    let primary = db.wait_redundant();
+
+    // A machine that forbids a negative score does so for the distribution's unit too.
+    let score_of =
+        |pid: &str| db.must_sh(&primary, &format!("cat /proc/{}/oom_score_adj", pid.trim()));
+    let writer =
+        db.must_sql(&primary, "select pid from pg_stat_activity where backend_type = 'walwriter'");
+    let postmaster = db.must_sh(&primary, &format!("ps -o ppid= -p {}", writer.trim()));
+    assert_eq!(score_of(&writer).trim(), "0");
+    match db.sh(&primary, "echo -900 >/proc/self/oom_score_adj") {
+        Ok(_) => assert_eq!(score_of(&postmaster).trim(), "-900"),
+        Err(_) => println!("skipped: this machine allows no protection from the OOM killer"),
+    }
+
+    let limit = ControlGroup::of(&db, &primary, "memory.limit_in_bytes", "200M").unwrap();
+    let query = "select length(string_agg(repeat('x', 100000), '')) from generate_series(1, 9000)";
+    assert!(db.sql(&primary, query).is_err());
+    drop(limit);
+
+    db.wait_for_writes();
+    db.wait_says(&primary, "incident", "ran out of memory");
 }

@@ -23,6 +23,7 @@ mod switchover;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use cib_model::Attrs;
 use cib_store::Requester;
 use cib_xml::Doc;
 use crm_api::secret::{Change, Place};
@@ -30,6 +31,7 @@ use crm_procedures::kinds::Reader;
 use crm_procedures::kinds::drill::Writer;
 use crm_procedures::needs::Needs;
 use crm_procedures::replicated::Replicated;
+use crm_procedures::workload::ServerPort;
 use crm_procedures::workload::{Access, AccountSurvey, Replication, Workload};
 use crm_service::{Service, Survival};
 use database_replication::{Request, names};
@@ -81,6 +83,9 @@ impl Workload for Postgresql {
     }
 }
 
+/// That of the agent.
+const DEFAULT_PORT: u16 = 5432;
+
 impl Replication for Postgresql {
     fn services<'a>(&self, cib: &'a Doc) -> Vec<&'a str> {
         databases(cib).map(|(id, _)| id).collect()
@@ -106,6 +111,13 @@ impl Replication for Postgresql {
 
     fn foresee(&self, cib: &Doc, service: &Replicated, survivors: &BTreeSet<&str>) -> Survival {
         database::read(cib, service).foresee(survivors)
+    }
+
+    fn port(&self, _: &Doc, _: &str, _: &str, parameters: &Attrs) -> Option<ServerPort> {
+        let number = parameters.get("port").map_or(Ok(DEFAULT_PORT), str::parse).ok()?;
+        // Only the agent resolves a name.
+        let address = parameters.get("replication_address").map(str::parse).transpose().ok()?;
+        Some(ServerPort { number, address, is_for_clients: true })
     }
 
     fn has_switchover(&self) -> bool {

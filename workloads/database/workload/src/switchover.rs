@@ -135,6 +135,12 @@ impl Switchover {
         if let Some(reason) = database.barred.get(to) {
             return Err(refused(reason.clone()));
         }
+        if let Some(reason) = seen.replicated.get(id).and_then(|own| own.unreachable.get(to))
+            && !self.accepts_unready
+        {
+            let refusal = format!("{reason}; or use --force on the command line");
+            return Err(Cause::Refused.because(refusal));
+        }
         if let Some(reason) = &database.reports[to].unready
             && !self.accepts_unready
         {

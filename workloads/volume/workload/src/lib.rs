@@ -30,6 +30,7 @@ use std::collections::BTreeMap;
 
 use std::collections::BTreeSet;
 
+use cib_model::Attrs;
 use cib_store::Requester;
 use cib_xml::Doc;
 use crm_api::secret::Place;
@@ -37,6 +38,7 @@ use crm_procedures::kinds::Reader;
 use crm_procedures::needs::Needs;
 use crm_procedures::replicated::Replicated;
 use crm_procedures::task::{Call, Observer};
+use crm_procedures::workload::ServerPort;
 use crm_procedures::workload::{Access, Replication, Workload};
 use crm_service::{Service, Survival};
 
@@ -126,6 +128,13 @@ impl Replication for Volumes {
 
     fn foresee(&self, cib: &Doc, service: &Replicated, survivors: &BTreeSet<&str>) -> Survival {
         copies::Copies::read(cib, service).foresee(survivors)
+    }
+
+    fn port(&self, cib: &Doc, id: &str, node: &str, _: &Attrs) -> Option<ServerPort> {
+        let volume =
+            definition::Definition::of(cib, id.strip_suffix(&definition::drbd_id(""))?).ok()?;
+        let address = Some(volume.disk_on(node)?.address);
+        Some(ServerPort { number: volume.port, address, is_for_clients: false })
     }
 
     fn interrupted_by<'a>(&self, _: &'a str, _: &str) -> Option<&'a str> {

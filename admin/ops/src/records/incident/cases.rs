@@ -7,7 +7,7 @@ use cib_model::crash_loop::CrashLoop;
 use crm_history::Reason;
 use crm_history::incident::{
     Active, CRASH_LOOP, CRASH_LOOP_END, DRILL_STEP, Event, HOST, Kind, Operation, SECOND_COPY,
-    SERVE, UncleanExit,
+    SERVE, SHORTAGE, UncleanExit,
 };
 
 use super::losses::{self, Loss};
@@ -21,6 +21,11 @@ const RELAPSE_MS: u64 = 60_000;
 /// The fault of a drill's step comes within this time, even if a person causes it. The mark of the step's end is lost if
 /// the DC fails at that moment.
 const DRILL_STEP_MAX_MS: u64 = 900_000;
+
+/// A node reports a shortage at its next reading, or when a resource fails.
+const SHORTAGE_LAG_MS: u64 = 15_000;
+/// The loss of a node can follow a shortage that began this much earlier.
+const SHORTAGE_LEAD_MS: u64 = 45_000;
 
 /// The facts of one incident.
 #[derive(Default)]
@@ -40,6 +45,8 @@ pub(super) struct Case<'a> {
     pub(super) two_copies: Vec<TwoCopies<'a>>,
     pub(super) interruptions: Vec<Interruption>,
     pub(super) logs: Vec<LogExcerpt>,
+    /// What the host of the first failure was short of then. Each text follows a node's name.
+    pub(super) shortages: Vec<&'a str>,
     pub(super) transitions: Vec<String>,
     /// When the node of the first failure left the cluster, if it was shutting down.
     pub(super) shutdown_ms: Option<u64>,
@@ -684,8 +691,38 @@ impl<'a> Cases<'a> {
 
     /// Adds a resource's output to the case with the closest failure. Its author's clock may differ from the
     /// clock that dated the failure, so the order of the events is no guide.
-    fn add_output(&mut self, event: &Event) {
+    fn add_shortages(&mut self, event: &Event, lines: &'a [String]) {
+        for case in &mut self.all {
+            let (node, since_ms, until_ms) = match (case.is_of_resource, case.nodes.first()) {
+                (false, Some(fault)) => {
+                    // A node that is paused can only say so afterwards.
+                    let fence_ms = fault.fenced.map(|(at_ms, _)| at_ms);
+                    let end_ms = fence_ms.or(fault.back_ms).unwrap_or(fault.at_ms);
+                    (fault.node, fault.at_ms, end_ms)
+                }
+                _ => {
+                    let (at_ms, op) = case.failures[0];
+                    (op.node.as_str(), at_ms.saturating_sub(op.ran_ms), at_ms)
+                }
+            };
+
+            let span = since_ms.saturating_sub(SHORTAGE_LEAD_MS)..until_ms + SHORTAGE_LAG_MS;
+            if node == event.author && span.contains(&event.at_ms) {
+                for line in lines {
+                    if !case.shortages.contains(&line.as_str()) {
+                        case.shortages.push(line);
+                    }
+                }
+            }
+        }
+    }
+
+    fn add_output(&mut self, event: &'a Event) {
         let Kind::Output { resource, lines } = &event.kind else { return };
+        if resource.starts_with(SHORTAGE) {
+            return self.add_shortages(event, lines);
+        }
+
         let distance = |case: &Case<'_>| {
             let own = case
                 .failures

@@ -8,8 +8,33 @@ use crm_history::incident::{CRASH_LOOP, Operation, SECOND_COPY, SERVE, UncleanEx
 use super::Cause;
 use super::cases::{Case, NodeFault};
 
-/// A case begins with a node fault or a failed operation.
+/// What has failed, and what its host was short of.
 pub(super) fn of(case: &Case<'_>) -> Cause {
+    let mut cause = of_first_fault(case);
+    let first = case.nodes.first().filter(|_| !case.is_of_resource);
+    let is_switched_off = |fault: &NodeFault<'_>| {
+        fault.is_deliberate || matches!(fault.declared, Some((_, Reason::PowerOff)))
+    };
+    if case.shortages.is_empty() || first.is_some_and(is_switched_off) {
+        return cause;
+    }
+
+    // To a node that hardly runs, the others seem to be gone.
+    let is_cut_off =
+        |fault: &NodeFault<'_>| fault.loss.as_ref().is_some_and(|loss| loss.is_cut_off);
+    if first.is_some_and(|fault| fault.diagnosis.is_none() && is_cut_off(fault)) {
+        cause.kind = "unresponsive".to_owned();
+        cause.text = format!("{} lost contact with the cluster", cause.node);
+    }
+
+    let shortages = single_line(&case.shortages.join(", and ")).into_owned();
+    cause.text += &format!(" when {} {shortages}", cause.node);
+    cause.evidence += " The node itself reported that shortage.";
+    cause
+}
+
+/// A case begins with a node fault or a failed operation.
+fn of_first_fault(case: &Case<'_>) -> Cause {
     if case.is_of_resource {
         let (failed_ms, op) = case.failures[0];
         let mut cause = of_operation(op);

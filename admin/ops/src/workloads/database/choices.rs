@@ -2,6 +2,7 @@
 
 use cib_xml::Doc;
 use common_text::command;
+use crm_readiness::paths::{Place, Purpose};
 use database_replication::{Durability, Members, Survey};
 
 use super::adopt;
@@ -10,6 +11,7 @@ use super::parameters::{self, default, get};
 use super::request::{Created, New, PORT};
 use crate::Cluster;
 use crate::shared::edit::unknown;
+use crate::state::paths;
 use crate::state::status::view_of;
 
 /// The nodes of a new database.
@@ -61,6 +63,21 @@ impl Nodes {
                 .push(format!("{node}: the node is offline; start it, or exclude it with --nodes"));
         }
         Ok(problems)
+    }
+
+    fn closed_paths(
+        &self,
+        cluster: &mut Cluster,
+        id: &str,
+        params: &[(String, String)],
+        port: u16,
+    ) -> anyhow::Result<Vec<String>> {
+        // That address differs between the nodes, so it is tried once the database exists.
+        if get(params, "replication_address").is_some() {
+            return Ok(Vec::new());
+        }
+        let places = Vec::from_iter(self.online.iter().map(|node| (node.clone(), Place::Ring)));
+        paths::try_replication(cluster, id, Purpose::Peers, port, &places)
     }
 
     fn first_primary(
@@ -139,6 +156,9 @@ pub(super) fn make(
     }
 
     problems.extend(check::problems(&surveys, port, source.as_ref()));
+    if !new.force {
+        problems.extend(nodes.closed_paths(cluster, &new.id, params, port)?);
+    }
     if let (Ok(primary), Some(_)) = (&primary, &source) {
         problems.extend(adopt::obstacles(&surveys, primary, new.empties_unlogged_tables));
     }

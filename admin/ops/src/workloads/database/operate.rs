@@ -31,6 +31,7 @@ pub fn switchover_target(
     id: &str,
     to: Option<&str>,
 ) -> anyhow::Result<(String, String)> {
+    crate::state::paths::refresh(cluster)?;
     let snapshot = Snapshot::read(cluster, id)?;
     snapshot.ensure_not_paused()?;
     let (primary, report) = snapshot.primary().ok_or_else(|| no_primary(id))?;
@@ -47,7 +48,7 @@ pub fn switchover_target(
                 )));
             }
         },
-        None => snapshot.database.best_successor(&barred).ok_or_else(|| {
+        None => best_successor(&snapshot, id, &barred).ok_or_else(|| {
             let mut reasons: Vec<&str> = barred.values().map(String::as_str).collect();
             reasons.dedup();
             unsafe_refusal(if reasons.is_empty() {
@@ -63,6 +64,17 @@ pub fn switchover_target(
         return Err(unsafe_refusal(format!("{target} cannot be promoted: {reason}")));
     }
     Ok((primary.to_owned(), target.to_owned()))
+}
+
+/// A standby that clients would not reach is chosen only if there is no other.
+fn best_successor<'a>(
+    snapshot: &'a Snapshot,
+    id: &str,
+    barred: &std::collections::BTreeMap<String, String>,
+) -> Option<&'a str> {
+    let mut avoided = crm_health::paths::unreachable(&snapshot.cluster.view, id);
+    avoided.extend(barred.clone());
+    snapshot.database.best_successor(&avoided).or_else(|| snapshot.database.best_successor(barred))
 }
 
 fn switchover_work(id: &str, node: &str, policy: DisruptionPolicy) -> Work {

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use crate::state::paths;
 use cib_store::Operation;
 use cib_xml::Doc;
 use crm_api::secret::Secret;
 use crm_procedures::edit::{self, outermost};
 use crm_procedures::kinds::Work;
+use crm_readiness::paths::{Place, Purpose};
 use volume_workload::definition::{self, Disk, check_name};
 use volume_workload::job::{self, Backing};
 use volume_workload::procedures::{Candidate, Create, Order};
@@ -54,9 +56,24 @@ pub fn create(
             return Err(ErrorKind::Refused
                 .error(format!("a volume needs fencing, but {}", problems.join("; "))));
         }
+        ensure_replication(cluster, &cib, &order)?;
     }
 
     run_creation(cluster, &new.name, Create::new(order, random::number()?), policy, on_step)
+}
+
+/// Refuses a volume whose nodes could not reach each other at the port that it is likely to get.
+fn ensure_replication(cluster: &mut Cluster, cib: &Doc, order: &Order) -> anyhow::Result<()> {
+    let Some(port) = order.likely_port(cib) else { return Ok(()) };
+    let candidates = order.candidates.iter();
+    let places = Vec::from_iter(candidates.map(|one| (one.node.clone(), Place::Own(one.address))));
+
+    let problems = paths::try_replication(cluster, &order.name, Purpose::Partner, port, &places)?;
+    if problems.is_empty() {
+        return Ok(());
+    }
+    let reason = format!("the volume {} could not replicate: {}", order.name, problems.join("; "));
+    Err(ErrorKind::Refused.error(reason))
 }
 
 /// Gives a volume that has lost both copies new disks, on the same nodes. Of `new`, only the name, the disks, the

@@ -11,6 +11,7 @@ use super::services::unbanned_nodes;
 use super::{Code, Command, Problem, nodes};
 use crate::state::ClusterState;
 use crate::status::{NodeFlag, Note, Resource, Status, intent};
+use crate::{paths, shortages};
 
 /// The problems that can stand for an absent node. Earlier ones say more about what to do.
 const OF_ABSENCE: [Code; 9] = [
@@ -74,6 +75,8 @@ struct Known<'a> {
     by_top: BTreeMap<&'a str, Vec<usize>>,
     /// The outage that each primitive without a failure of its own is waiting for.
     waiting: BTreeMap<&'a str, usize>,
+    /// The problems of the hosts that are short of something.
+    shortages: Vec<usize>,
 }
 
 impl<'a> Known<'a> {
@@ -104,6 +107,9 @@ impl<'a> Known<'a> {
             tops,
             by_top: BTreeMap::new(),
             waiting: BTreeMap::new(),
+            shortages: (0..problems.len())
+                .filter(|at| problems[*at].code == Code::NodeStarved)
+                .collect(),
         };
         let mut outages = Vec::new();
         for (at, problem) in problems.iter().enumerate() {
@@ -212,8 +218,36 @@ impl<'a> Known<'a> {
                 other.code == Code::EngineStoreFull && other.subject.nodes == problem.subject.nodes
             }),
             Code::ResourceInMaintenance => self.maintenance_of(self.top(problem)?),
-            _ => self.absence(&problem.subject.nodes).or_else(|| self.cause_for_resource(problem)),
+            _ => self
+                .absence(&problem.subject.nodes)
+                .or_else(|| self.shortage(problem))
+                .or_else(|| self.cause_for_resource(problem))
+                .or_else(|| self.closed_path(problem)),
         }
+    }
+
+    fn shortage(&self, problem: &Problem) -> Option<usize> {
+        self.shortages.iter().copied().find(|at| {
+            let mut nodes = self.problems[*at].subject.nodes.iter();
+            nodes.any(|node| shortages::explains(&self.cluster.view, self.status, node, problem))
+        })
+    }
+
+    /// The port or the MTU that keeps a replicated service from replicating.
+    fn closed_path(&self, problem: &Problem) -> Option<usize> {
+        let is_of_replication = matches!(
+            problem.code,
+            Code::AgentProblem
+                | Code::NoSuccessor
+                | Code::StandbyLagging
+                | Code::VolumeDegraded
+                | Code::WritesBlocked
+        );
+        if !is_of_replication || !self.lacks_partner(problem) {
+            return None;
+        }
+        let mut own = self.within(self.top(problem)?, Code::HostNotReady);
+        own.find(|(_, other)| paths::is_defect(&self.cluster.view, other)).map(|(at, _)| at)
     }
 
     fn stands_for_node(&self, problem: &Problem) -> bool {

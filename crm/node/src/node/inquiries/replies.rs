@@ -16,7 +16,7 @@ impl Node {
         match open.question {
             Question::Watchdog { .. } => Response::Watchdogs(self.watchdog_states(open)),
             Question::Log { .. } | Question::ResourceLog(_) => Response::Log(self.logs(open)),
-            Question::Host(_) | Question::Calls(_) | Question::Obstacles => {
+            Question::Host(_) | Question::Calls(_) | Question::Obstacles | Question::Paths(_) => {
                 let mut answers = Vec::new();
                 for (node, name) in self.asked_members(open) {
                     answers.push((name.clone(), self.answer_of(open, node).map(Encoded::of)));

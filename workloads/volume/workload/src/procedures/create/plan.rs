@@ -71,6 +71,12 @@ impl Order {
         self.candidates.len() <= 2 || (index == 0 && (self.has_data || self.needs_first))
     }
 
+    /// The port that the volume gets, unless a host uses that for something else.
+    pub fn likely_port(&self, cib: &cib_xml::Doc) -> Option<u16> {
+        let others = resources::definitions(cib);
+        PORTS.into_iter().find(|port| others.iter().all(|other| other.port != *port))
+    }
+
     /// What can be checked without the nodes.
     pub(super) fn check(&self, seen: &Observation<'_>) -> Result<(), Failure> {
         self.check_values().map_err(|reason| Cause::Invalid.because(reason))?;
