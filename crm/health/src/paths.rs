@@ -233,6 +233,11 @@ fn narrow_network(view: &Overview, all: &BTreeMap<&str, Findings>) -> Option<Obs
     (obstacle.is_defect || !is_any_reported(view, SMALL_MTU)).then_some(obstacle)
 }
 
+/// Each obstacle with its advice, as a sentence.
+pub fn described(view: &Overview) -> Vec<String> {
+    obstacles(view).iter().map(|obstacle| obstacle.problem().to_string()).collect()
+}
+
 /// The defects, for the health.
 pub(crate) fn problems(view: &Overview) -> Vec<Problem> {
     obstacles(view).iter().filter(|one| one.is_defect).map(Obstacle::problem).collect()

@@ -34,14 +34,11 @@ fn repair(cluster: &Cluster, node: &str, text: &str) {
     cluster.sh(node, rest.split('\'').next().unwrap()).unwrap();
 }
 
-/// The group `www` runs on node1. Each node's own address in the network of `ip` is made by `prepare`.
-fn start(name: &str, ip: &str, prepare: &str) -> Cluster {
+/// The group `www` runs on node1.
+fn start(name: &str, ip: &str) -> Cluster {
     let lab =
         Lab::cluster(name, 2).bmc(Bmc::None).persistent("/srv").content("/srv/www.py", SERVER);
     let cluster = Cluster::start_lab(lab.build().unwrap());
-    for node in cluster.nodes() {
-        cluster.sh(node, prepare).unwrap();
-    }
 
     let script = format!(
         "set -e; systole property set stonith-enabled=false
@@ -61,7 +58,7 @@ fn start(name: &str, ip: &str, prepare: &str) -> Cluster {
 #[test]
 #[ignore = "needs root and packages"]
 fn a_closed_port_of_the_standby_is_named_and_bars_a_move_until_it_is_repaired() {
-    let cluster = start("paths-standby", "10.77.0.100", "true");
+    let cluster = start("paths-standby", "10.77.0.100");
     assert!(!said(&cluster, "check").contains("closed"));
 
     // To its sender, each of these rejections looks like a port on which nothing listens.
@@ -96,8 +93,7 @@ fn a_closed_port_of_the_standby_is_named_and_bars_a_move_until_it_is_repaired() 
 #[test]
 #[ignore = "needs root and packages"]
 fn the_clients_network_is_tried_and_a_port_that_is_closed_everywhere_is_only_a_doubt() {
-    let prepare = "ip address add fd77::$(hostname | tr -dc 0-9)/64 dev eth0 nodad";
-    let cluster = start("paths-clients", "fd77::100", prepare);
+    let cluster = start("paths-clients", "fd77::100");
 
     // The ring's network is not that of the clients.
     block(&cluster, "node2", "meta nfproto ipv4 tcp dport 8080 drop");

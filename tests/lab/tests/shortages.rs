@@ -18,7 +18,7 @@ os.kill(os.getpid(), signal.SIGSEGV)
 
 /// `worker` runs on node2, which is the one that gets short of something.
 fn start(name: &str) -> Cluster {
-    let lab = Lab::cluster_with(name, 3, "token: 10000").bmc(Bmc::None);
+    let lab = Lab::cluster_with(name, 3, "token: 10000\n").bmc(Bmc::None);
     let cluster = Cluster::start_lab(
         lab.persistent("/srv").content("/srv/worker.py", WORKER).build().unwrap(),
     );
@@ -60,7 +60,7 @@ fn a_program_that_dies_has_its_signal_and_its_last_output_in_the_incident() {
     let cluster = start("short-crash");
     trigger(&cluster, "no licence");
 
-    wait_first_line(&cluster, "incident", "SIGSEGV");
+    wait_first_line(&cluster, "incident list", "SIGSEGV");
     cluster.wait_says("node1", "incident", "cannot go on: no licence");
 }
 
@@ -71,7 +71,7 @@ fn a_kill_for_lack_of_memory_is_the_cause_of_the_failure() {
     let limit = ControlGroup::of(&cluster, "node2", "memory.limit_in_bytes", "200M").unwrap();
     trigger(&cluster, "600");
 
-    let incident = wait_first_line(&cluster, "incident", "node2 ran out of memory");
+    let incident = wait_first_line(&cluster, "incident list", "node2 ran out of memory");
     assert!(incident.contains("SIGKILL"), "{incident}");
     drop(limit);
 
@@ -89,7 +89,7 @@ fn a_pause_is_not_blamed_on_the_network() {
         "pid=$(pgrep -f '^[^ ]*systole daemon'); kill -STOP $pid; sleep 5; kill -CONT $pid";
     cluster.sh("node2", script).unwrap();
 
-    let incident = wait_first_line(&cluster, "incident", "node2 was paused for");
+    let incident = wait_first_line(&cluster, "incident list", "node2 was paused for");
     assert!(!incident.contains("network connection"), "{incident}");
     wait_healthy(&cluster);
 }

@@ -40,6 +40,15 @@ pub fn refresh(cluster: &mut Cluster) -> anyhow::Result<Option<Doc>> {
     }
 }
 
+/// Repeats the trials, and describes what is in the way.
+///
+/// # Errors
+/// As [`Cluster::ask`].
+pub fn obstacles(cluster: &mut Cluster) -> anyhow::Result<Vec<String>> {
+    refresh(cluster)?;
+    Ok(crm_health::paths::described(&super::status::view_of(cluster.cib()?)))
+}
+
 fn published(cib: &Doc, node: &str) -> Findings {
     let mut states = cib.root().child("status").into_iter().flat_map(|status| status.children());
     let own = states.find(|state| state.attr("uname") == Some(node));

@@ -603,6 +603,10 @@ fn test_devices(session: &mut Session) -> anyhow::Result<()> {
 
 /// Reports that the cluster is healthy, or what is missing.
 fn report_health(session: &mut Session, cluster: &str, local_node: &str) -> anyhow::Result<()> {
+    for obstacle in admin_ops::state::paths::obstacles(session)? {
+        note(session.json, &obstacle);
+    }
+
     let status = status::of(session)?;
     let nodes = session.info()?.nodes;
 
