@@ -162,6 +162,16 @@ fn a_unit_that_is_ordered_before_pacemaker_starts_before_the_daemon_and_stops_af
     run(&cluster, "touch /run/go");
     wait_all_are(&cluster, "active");
 
+    // A daemon that has crashed waits for nothing.
+    cluster.wait_formed();
+    let crashed = daemon(&cluster, "node1");
+    run(&cluster, &format!("kill -KILL {crashed}"));
+    cluster
+        .wait("a new daemon runs", || ![&*crashed, "0\n"].contains(&&*daemon(&cluster, "node1")));
+    let condition = "systemctl show --value --property=ConditionResult systole-predecessors";
+    assert_eq!(run(&cluster, condition), "no\n");
+    wait_all_are(&cluster, "active");
+
     run(&cluster, "systemctl stop systole storage");
     assert_eq!(run(&cluster, "cat /run/storage.seen"), "inactive\n");
 }
