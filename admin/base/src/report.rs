@@ -175,6 +175,13 @@ fn parse_time_or_ago(text: Option<&str>, before_s: u64) -> Result<SystemTime, To
     Ok(UNIX_EPOCH + Duration::from_secs(seconds))
 }
 
+/// A member's address on its first link.
+fn address_of(node: &str) -> Option<String> {
+    let config = membership_conf::parse(&common_fs::read(Path::new(CONFIG)).ok()?).ok()?;
+    let member = config.nodes.into_iter().find(|member| member.name.as_deref() == Some(node))?;
+    member.addresses.into_values().next()
+}
+
 fn since_epoch(at: SystemTime) -> u64 {
     at.duration_since(UNIX_EPOCH).map_or(0, |d| d.as_secs())
 }
@@ -206,7 +213,9 @@ impl Report<'_> {
             needs_root: false,
             ..ssh::Options::BATCH
         };
-        let login = match Login::open(node, &options) {
+        // Another program may know the node only by its name.
+        let address = address_of(node).filter(|_| options.program.is_none());
+        let login = match Login::open_node(node, address.as_deref(), &options) {
             Ok(login) => login,
             Err(error) => {
                 warn(&error.to_string());

@@ -258,6 +258,23 @@ impl Login {
         }
     }
 
+    /// Like [`Login::open`], for a node that has an address in `corosync.conf`. Its name need not resolve, and ssh may
+    /// know the host or the account under only one of the two.
+    ///
+    /// # Errors
+    /// That of the address, if the name does not work either.
+    pub fn open_node(
+        name: &str,
+        address: Option<&str>,
+        options: &Options<'_>,
+    ) -> Result<Login, Error> {
+        match address.filter(|address| *address != name) {
+            Some(address) => Login::open(address, options)
+                .or_else(|error| Login::open(name, options).map_err(|_| error)),
+            None => Login::open(name, options),
+        }
+    }
+
     /// Runs these words there, with the standard streams of the returned command. ssh itself fails with status 255.
     pub fn command(&self, words: &[&str]) -> Command {
         self.command_with(&[], words)

@@ -18,8 +18,7 @@ pub(super) fn reach(info: &Info, node: &str) -> Option<Login> {
     let (_, config) = admin_ops::shared::corosync_conf::running_conf(info).ok()?;
     let address = config.nodes.iter().find(|known| known.id == *id)?.addresses.values().next()?;
 
-    let login =
-        [address.as_str(), node].into_iter().find_map(|host| Login::open(host, &OPTIONS).ok())?;
+    let login = Login::open_node(node, Some(address), &OPTIONS).ok()?;
 
     let mut help = login.command(&["systole", "app", "exec", "--here", "--help"]);
     let status = help.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).status();
