@@ -47,9 +47,16 @@ impl Attachment {
         Attachment { address: address.to_string(), subnet, is_internal }
     }
 
-    fn is_named_in(&self, rule: &Rule) -> bool {
-        let mut words = rule.text.split([' ', ',']);
-        words.any(|word| word == self.subnet || word.split('/').next() == Some(&self.address))
+    /// Whether a rule is for this container or its whole network. Those of its neighbours name the subnet too, but
+    /// leave with them: the rules for their ports, and CNI's chain for each container.
+    fn is_served_by(&self, rule: &Rule) -> bool {
+        if rule.text.contains("dport") {
+            return false;
+        }
+        let is_shared = !rule.chain.starts_with("CNI-");
+        rule.text.split([' ', ',']).any(|word| {
+            (is_shared && word == self.subnet) || word.split('/').next() == Some(&self.address)
+        })
     }
 }
 
@@ -67,8 +74,8 @@ enum Gap {
 pub(super) struct Survey {
     /// The chains that have a rule for the container, each with its table and the subnet.
     chains: BTreeSet<String>,
-    /// The same for those of firewalld; `None` if it does not run.
-    chains_of_firewalld: Option<BTreeSet<String>>,
+    /// The subnets for which firewalld has a rule; `None` if it does not run.
+    trusted: Option<BTreeSet<String>>,
     gaps: BTreeSet<Gap>,
 }
 
@@ -77,29 +84,24 @@ impl Survey {
         let (of_firewalld, others): (Vec<&Rule>, Vec<&Rule>) =
             rules.iter().partition(|rule| is_of_firewalld(rule));
         let mut chains = BTreeSet::new();
-        let mut trusting_chains = BTreeSet::new();
+        let mut trusted = BTreeSet::new();
         let mut gaps = BTreeSet::new();
 
         for attachment in &needs.attachments {
-            let naming = |rules: &[&Rule]| -> Vec<String> {
-                let naming = rules.iter().filter(|rule| attachment.is_named_in(rule));
-                naming
-                    .map(|rule| format!("{} {} {}", rule.table, rule.chain, attachment.subnet))
-                    .collect()
-            };
-            let own = naming(&others);
-            let trusting = naming(&of_firewalld);
+            let subnet = &attachment.subnet;
+            let own: Vec<_> = others.iter().filter(|rule| attachment.is_served_by(rule)).collect();
+            chains.extend(own.iter().map(|rule| format!("{} {} {subnet}", rule.table, rule.chain)));
 
-            if !attachment.is_internal && trusting.is_empty() {
+            if of_firewalld.iter().any(|rule| attachment.is_served_by(rule)) {
+                trusted.insert(subnet.clone());
+            } else if !attachment.is_internal {
                 if !of_firewalld.is_empty() {
-                    gaps.insert(Gap::Untrusted(attachment.subnet.clone()));
+                    gaps.insert(Gap::Untrusted(subnet.clone()));
                 }
                 if own.is_empty() {
-                    gaps.insert(Gap::Unrouted(attachment.subnet.clone()));
+                    gaps.insert(Gap::Unrouted(subnet.clone()));
                 }
             }
-            chains.extend(own);
-            trusting_chains.extend(trusting);
         }
 
         for rule in others.iter().filter(|rule| leads_to_engine(rule)) {
@@ -111,12 +113,12 @@ impl Survey {
             }
         }
 
-        let chains_of_firewalld = (!of_firewalld.is_empty()).then_some(trusting_chains);
-        Survey { chains, chains_of_firewalld, gaps }
+        let trusted = (!of_firewalld.is_empty()).then_some(trusted);
+        Survey { chains, trusted, gaps }
     }
 
     pub(super) fn is_worse_than(&self, before: &Survey) -> bool {
-        let has_lost_trust = match (&before.chains_of_firewalld, &self.chains_of_firewalld) {
+        let has_lost_trust = match (&before.trusted, &self.trusted) {
             (Some(before), Some(now)) => !before.is_subset(now),
             _ => false,
         };
@@ -151,6 +153,9 @@ mod tests {
     const NETAVARK: &str = "table inet netavark {
 \tchain INPUT {
 \t\tip saddr 10.89.0.0/24 meta l4proto { tcp, udp } th dport 53 accept
+\t}
+\tchain FORWARD {
+\t\tip saddr 10.89.0.0/24 accept
 \t}
 \tchain nv_dnat {
 \t\ttcp dport 8080 dnat ip to 10.89.0.2:80
@@ -205,6 +210,17 @@ mod tests {
             assert!(look(&without(IPTABLES, lost)).is_worse_than(&before), "{lost}");
         }
         assert!(!look(&format!("{IPTABLES}-A INPUT -j DROP")).is_worse_than(&before));
+    }
+
+    #[test]
+    fn the_rules_of_a_neighbour_may_leave() {
+        let look = |listing: &str| survey(&of_iptables("iptables-save", listing), false, &[8080]);
+        for neighbours in [
+            "-A NETAVARK-DN-2 -s 10.89.0.0/24 -p tcp --dport 81 -j NETAVARK-HOSTPORT-SETMARK",
+            "-A CNI-3f09 -d 10.89.0.0/24 -j ACCEPT",
+        ] {
+            assert!(!look(IPTABLES).is_worse_than(&look(&format!("{IPTABLES}{neighbours}"))));
+        }
     }
 
     #[test]
