@@ -9,6 +9,7 @@
 mod address_watcher;
 pub mod alerts;
 mod bundles;
+mod denials;
 pub mod environment;
 mod exit_watcher;
 pub mod fence;

@@ -14,7 +14,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use crm_executor::environment::{self, INHERITED, NATIVE_PROVIDER};
 use crm_executor::packages::{not_installed, package_of};
@@ -36,7 +36,7 @@ use crate::secrets::Secrets;
 use crate::service_logs::ServiceLogs;
 use crate::sink::Inputs;
 use crate::systemd::timeouts::DescribedUnits;
-use crate::{bundles, fence, lookup, shortage, space, stderr, systemd, tasks};
+use crate::{bundles, denials, fence, lookup, shortage, space, stderr, systemd, tasks};
 
 /// Directory for agent state that must not survive a reboot (`HA_RSCTMP`). Usually created by systemd.
 const AGENT_STATE_DIR: &str = "/run/resource-agents";
@@ -215,9 +215,11 @@ impl Agents {
         }
 
         self.logs.before(&operation, &hidden);
+        let began = SystemTime::now();
         let call = Box::pin(self.call_by_class(&operation, &hidden, kill));
         let outcome = systemd::guard::during(&operation, call).await;
         let outcome = space::examined(&operation, shortage::examined(&operation, outcome));
+        let outcome = denials::examined(&operation, began, outcome).await;
         self.logs.after(&operation, &hidden, &outcome).await;
 
         let is_short = matches!(outcome.status, Status::CouldNotAsk(_));
@@ -339,8 +341,9 @@ impl Agents {
 
         let timeout = Duration::from_millis(operation.timeout_ms);
         let limit = tokio::time::sleep(timeout.min(time_left));
+        let began = SystemTime::now();
         match process::kill_on(limit, call).await {
-            (outcome, None) => Some(outcome.settled()),
+            (outcome, None) => Some(denials::examined(operation, began, outcome).await.settled()),
             (_, Some(())) if timeout <= time_left => {
                 let reason = format!("it did not end within {} s", timeout.as_secs());
                 Some(Outcome::broken(Status::TimedOut, code::ERROR, reason))

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, bail};
 use common_fs::shortage;
@@ -12,6 +12,7 @@ use nix::unistd::geteuid;
 
 use super::account::User;
 use super::config::Config;
+use super::confinement::{Failure, denial_since, is_confined};
 use super::staging::Staging;
 use super::untrusted;
 
@@ -101,9 +102,13 @@ impl Installation {
         Some(found)
     }
 
+    pub(super) fn path(&self, program: &str) -> PathBuf {
+        self.directory.join(program)
+    }
+
     /// A command with a clean environment, so that its messages are in English.
     pub(super) fn command(&self, program: &str) -> Command {
-        let mut command = Command::new(self.directory.join(program));
+        let mut command = Command::new(self.path(program));
         self.prepare(&mut command);
         command
     }
@@ -169,14 +174,16 @@ fn usual_directories() -> Vec<PathBuf> {
 /// Runs a short command, and returns its standard output.
 pub(super) fn output(command: &mut Command) -> anyhow::Result<String> {
     let program = Path::new(command.get_program()).display().to_string();
+    let began = SystemTime::now();
     let ended = shortage::output(command).with_context(|| format!("cannot run {program}"))?;
-    result_of(&program, ended)
+    result_of(&program, began, ended)
 }
 
 /// As [`output`], with a timeout. The output must fit into a pipe.
 pub(super) fn output_within(command: &mut Command, timeout: Duration) -> anyhow::Result<String> {
+    let began = SystemTime::now();
     let ended = run_within(command, timeout)?;
-    result_of(&Path::new(command.get_program()).display().to_string(), ended)
+    result_of(&Path::new(command.get_program()).display().to_string(), began, ended)
 }
 
 /// As [`output_within`], but a command that fails is no error.
@@ -198,10 +205,15 @@ pub(super) fn run_within(command: &mut Command, timeout: Duration) -> anyhow::Re
     Ok(child.wait_with_output()?)
 }
 
-fn result_of(program: &str, Output { status, stdout, stderr }: Output) -> anyhow::Result<String> {
+fn result_of(program: &str, began: SystemTime, ended: Output) -> anyhow::Result<String> {
+    let Output { status, stdout, stderr } = ended;
     if !status.success() {
         let reason = reason(&String::from_utf8_lossy(&stderr));
-        bail!("{}", reason.unwrap_or(format!("{program}: {status}")));
+        let reason = reason.unwrap_or(format!("{program}: {status}"));
+
+        // The other programs are not confined, and some of them fail routinely, as when they ask a peer that is down.
+        let denial = if is_confined(program) { denial_since(began) } else { None };
+        return Err(Failure { reason, denial }.into());
     }
     Ok(String::from_utf8_lossy(&stdout).into_owned())
 }

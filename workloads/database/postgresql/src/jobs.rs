@@ -170,9 +170,15 @@ impl Work {
 
     fn create_directory(&self) -> anyhow::Result<()> {
         let user = &self.config.place.user.name;
+        let is_new = !self.data().exists();
         durable::create_directories(self.data(), 0o700).with_context(|| {
             format!("cannot create {}: create it for the user {user}", self.data().display())
-        })
+        })?;
+
+        if is_new {
+            crate::confinement::label_for_server(&self.config.place, self.data());
+        }
+        Ok(())
     }
 
     fn rewind(&self, node: &str) -> anyhow::Result<()> {

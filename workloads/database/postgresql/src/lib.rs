@@ -17,6 +17,7 @@ mod checksummed;
 mod chore;
 mod cluster;
 mod config;
+mod confinement;
 mod control;
 mod corrections;
 mod diagnosis;

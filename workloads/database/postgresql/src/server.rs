@@ -14,6 +14,7 @@ use nix::sys::signal::{SigSet, Signal};
 use super::activity::{Sample, transfers};
 use super::archive::ServerArchiver;
 use super::config::Config;
+use super::confinement::{Failure, recent_denial};
 use super::directory::{Control, Directory, RECOVERY_SIGNAL};
 use super::installation::{Installation, output};
 use super::journal::Journal;
@@ -77,7 +78,7 @@ impl Postmaster {
         directory: &mut Directory,
         role: Role,
         watchdog: Watchdog,
-        ended: impl FnOnce(String) + Send + 'static,
+        ended: impl FnOnce(Failure) + Send + 'static,
     ) -> anyhow::Result<Postmaster> {
         let data = &config.place.data;
         // An adopted server may still be running.
@@ -128,13 +129,18 @@ impl Postmaster {
             while let Err(error) = end_server(&data, Duration::ZERO, stall_time) {
                 watchdog.note_unkillable(error.to_string());
             }
-            ended(match status {
+
+            // A server that is refused something exits with an error. After any other end, a switchover may be waiting.
+            let has_failed = status.as_ref().is_ok_and(|status| matches!(status.code(), Some(1..)));
+            let denial = if has_failed { recent_denial() } else { None };
+            let reason = match status {
                 Ok(status) if status.code().is_some() => {
                     last_error(&logs, &data).unwrap_or(status.to_string())
                 }
                 Ok(status) => format!("the postmaster was terminated by {status}"),
                 Err(error) => error.to_string(),
-            });
+            };
+            ended(Failure { reason, denial });
         })?;
         let started_ms = u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or_default();
         Ok(Postmaster {

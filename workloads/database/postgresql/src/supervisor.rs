@@ -48,6 +48,7 @@ use super::archive::Archive;
 use super::census::Census;
 use super::cluster::{self, Cluster};
 use super::config::Config;
+use super::confinement::Failure;
 use super::control::{self, Order, Status};
 use super::corrections::Corrections;
 use super::directory::{Control, Directory, system};
@@ -87,7 +88,7 @@ enum Event {
     RecordWritten(anyhow::Result<()>),
     JobEnded(anyhow::Result<()>),
     /// The postmaster has exited, for this reason.
-    ServerEnded(String),
+    ServerEnded(Failure),
     PoolersPaused,
 }
 
@@ -433,7 +434,7 @@ impl Supervisor {
                 let Some(job) = self.workshop.end() else { return };
                 self.job_ended(now, &job, result);
             }
-            Event::ServerEnded(reason) => self.server_ended(reason),
+            Event::ServerEnded(failure) => self.server_ended(&failure),
             Event::PoolersPaused => self.member.poolers_paused(now),
         }
         self.tempo.note_change();
@@ -505,7 +506,8 @@ impl Supervisor {
         Ok(())
     }
 
-    fn server_ended(&mut self, reason: String) {
+    fn server_ended(&mut self, failure: &Failure) {
+        let reason = failure.to_string();
         let was_asked = self.server.is_stopping();
         self.server.ended();
         self.watchdog.watch(None);
@@ -528,10 +530,13 @@ impl Supervisor {
         if !was_asked && diagnosis::is_damage(&reason) {
             self.member.server_rejected_data();
         }
-        if let Err(error) = settings::retire_rejected_certificate(&self.config, &reason) {
+        if failure.denial.is_none()
+            && let Err(error) = settings::retire_rejected_certificate(&self.config, &reason)
+        {
             self.note_error(&error);
         }
-        let is_port_taken = diagnosis::is_port_taken(&reason);
+        // The server has the same words for a port that it may not use.
+        let is_port_taken = failure.denial.is_none() && diagnosis::is_port_taken(&reason);
         self.member.server_ended(self.now(), reason);
         if is_port_taken {
             self.member.server_lacked_port();

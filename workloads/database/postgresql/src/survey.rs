@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use database_replication::Survey;
 
 use super::config::Config;
+use super::confinement;
 use super::directory::{Marker, STANDBY_SIGNAL, is_empty, space, system};
 use super::installation::Installation;
 use super::processes::{lock_line, of_server};
@@ -39,6 +40,7 @@ fn survey(config: &Config) -> anyhow::Result<Survey> {
     let node = crate::cluster::own_node().unwrap_or_default();
     crate::processes::become_user(&config.place.user)?;
     ensure_port_is_allowed(config)?;
+    confinement::ensure_port_is_allowed(&installation.path("postgres"), config.port)?;
 
     let mut survey = inspect(config, installation.version);
     if survey.is_empty {

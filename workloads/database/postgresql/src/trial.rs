@@ -9,7 +9,7 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, anyhow, bail};
 use common_fs::volatile;
@@ -19,6 +19,7 @@ use nix::unistd::{AccessFlags, eaccess};
 use tempfile::TempDir;
 
 use crate::config::Config;
+use crate::confinement::{self, Failure};
 use crate::directory::CONTROL_FILE;
 use crate::installation::{Installation, reason};
 use crate::logins::Logins;
@@ -83,7 +84,7 @@ impl<'a> Trial<'a> {
         logins: &Logins,
         replication: &Replication,
     ) -> anyhow::Result<Trial<'a>> {
-        let directory = tempfile::Builder::new().prefix("systole-trial-").tempdir();
+        let directory = confinement::scratch_directory(&real.place, "systole-trial-");
         let directory = directory.context("cannot create a directory to try the settings in")?;
         let mut config = real.clone();
         config.place.home = directory.path().to_owned();
@@ -133,6 +134,11 @@ impl<'a> Trial<'a> {
         let file = settings::main_file(&self.config);
         let value = self.installation.setting(&self.data(), &file, name);
         value.map(|value| self.with_real_paths(&value)).map_err(|error| {
+            // A denial concerns the very path that it names.
+            if error.downcast_ref::<Failure>().is_some_and(|failure| failure.denial.is_some()) {
+                return error;
+            }
+
             let text = self.with_real_paths(&error.to_string());
             let own = format!(" in file \"{}\"", settings::own_file(self.real).display());
             anyhow!("{}", text.split(&own).next().unwrap_or_default())
@@ -157,6 +163,7 @@ impl<'a> Trial<'a> {
             return Ok(());
         }
 
+        let began = SystemTime::now();
         let messages = self.run_postmaster()?;
         if messages.contains(SUCCESS) {
             return self.check_shared_memory();
@@ -172,7 +179,10 @@ impl<'a> Trial<'a> {
             let cause = messages.lines().find(is_cause).and_then(|line| line.split_once(":  "));
             text += &cause.map(|(_, cause)| format!(": {cause}")).unwrap_or_default();
         }
-        bail!("no server could start with them: {}", self.with_real_paths(&text))
+
+        let denial = confinement::denial_since(began);
+        let reason = if denial.is_some() { text } else { self.with_real_paths(&text) };
+        bail!("no server could start with them: {}", Failure { reason, denial })
     }
 
     /// As [`Trial::run`], and fails too if the server would be of no use to its clients, or to the members that connect

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::path::Path;
 
 use common_fs::durable;
+use common_selinux::labels;
 use volume_workload::definition::FileSystem;
 use volume_workload::job::Act;
 
@@ -64,6 +65,7 @@ pub(crate) fn perform(act: Act<'_>) -> Result<(), String> {
             }?;
             sync_file_system(directory)
         }
+        Act::Label { path, like } => label(path, like),
         Act::CopyDirectory { from, to } => copy_directory(from, to),
         Act::Rename { from, to } => durable::rename(Path::new(from), Path::new(to))
             .map_err(|error| format!("cannot rename {from} to {to}: {error}")),
@@ -131,6 +133,23 @@ fn make_file_system(device: &str, kind: FileSystem, bytes: u64) -> Result<(), St
         }
     }?;
     sync(device)
+}
+
+/// The top directory of a new file system has no label, so no confined service could use it or anything in it.
+fn label(path: &str, like: &str) -> Result<(), String> {
+    if !common_selinux::is_enabled() {
+        return Ok(());
+    }
+
+    // The policy's label is the one that `restorecon` would keep. It has none for some paths, as deep in `/mnt`.
+    let label = match run("matchpathcon", &["-n", "-m", "dir", like]) {
+        Ok(found) if found.contains(':') => Ok(found.trim().to_owned()),
+        _ => labels::of(Path::new(like)),
+    };
+    label
+        .and_then(|label| labels::set(Path::new(path), &label))
+        .map_err(|error| format!("cannot give the volume the SELinux label of {like}: {error}"))?;
+    sync(path)
 }
 
 /// The copy works in `to`. So the `Filesystem` agent finds and ends it when it has to unmount, and nothing is ever

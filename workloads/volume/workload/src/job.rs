@@ -60,11 +60,14 @@ pub enum Job {
         file_system: FileSystem,
         bytes: u64,
     },
-    /// Empties the new file system, and copies a directory into it.
+    /// Empties and labels the new file system, and copies a directory into it.
     Fill {
         name: String,
         minor: u32,
         source: Option<String>,
+        /// Where the volume will be mounted. Releases up to 0.6.0 do not send it.
+        #[serde(default)]
+        directory: Option<String>,
     },
     /// Renames a directory, and leaves an empty one.
     SetAside {
@@ -133,7 +136,9 @@ impl Job {
             Job::Format { minor, file_system, bytes } => {
                 files::format(host, *minor, *file_system, *bytes)
             }
-            Job::Fill { name, minor, source } => files::fill(host, name, *minor, source.as_deref()),
+            Job::Fill { name, minor, source, directory } => {
+                files::fill(host, name, *minor, source.as_deref(), directory.as_deref())
+            }
             Job::SetAside { directory, kept } => files::set_aside(host, directory, kept),
             Job::PutBack { directory, kept } => files::put_back(host, directory, kept),
             Job::CheckRoom { disk, bytes } => disks::missing_bytes(host, disk, *bytes).map(drop),

@@ -150,9 +150,14 @@ pub(super) fn make(
     let given_port = get(params, "port").and_then(|port| port.parse().ok());
     let port = given_port.or_else(|| check::common_port(&surveys)).unwrap_or(PORT);
     default(params, "port", port);
-    // The agent tries the files that it would generate, so it must have seen the final parameters.
-    if source.is_some() && given_port.is_none() {
+    // The agent tries the port, and the files that it would generate, so it must have seen the final parameters.
+    if given_port.is_none() && (source.is_some() || port != PORT) {
         surveys = nodes.survey(cluster, &new.id, params)?;
+        if port != PORT && surveys.values().any(|survey| survey.error.is_some()) {
+            problems.push(format!(
+                "another server uses port {PORT} on {using_default_port}, so the database would use {port}"
+            ));
+        }
     }
 
     problems.extend(check::problems(&surveys, port, source.as_ref()));

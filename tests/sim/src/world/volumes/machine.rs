@@ -229,6 +229,7 @@ impl Host for View<'_> {
                 })?;
             }
             Act::GrowFileSystem { bytes, .. } => self.write(|files| files.bytes = bytes)?,
+            Act::Label { .. } => {}
             Act::CopyDirectory { from, .. } => {
                 let writes = directories.get(from).cloned().ok_or("it is missing")?;
                 self.write(|files| files.writes.extend(&writes))?;

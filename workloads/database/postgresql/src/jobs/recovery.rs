@@ -14,12 +14,14 @@ use nix::sys::signal::Signal;
 
 use super::Work;
 use super::restore::spawn_logged;
+use crate::confinement::scratch_directory;
 use crate::directory::{Control, RECOVERY_SIGNAL, STANDBY_SIGNAL, write_file};
 use crate::installation::Installation;
 use crate::settings::{self, AUTO_FILE, RECOVERY_TARGETS};
 use crate::wal::Wal;
 use crate::{processes, untrusted};
 
+const SCRATCH_PREFIX: &str = "systole-recovery-";
 /// What the restore command may have set, apart from the managed settings.
 const RECOVERY_COMMANDS: [&str; 3] =
     ["archive_cleanup_command", "recovery_end_command", "restore_command"];
@@ -77,7 +79,7 @@ impl Work {
         installation: &Installation,
         log: &File,
     ) -> anyhow::Result<()> {
-        let scratch = tempfile::Builder::new().prefix("systole-recovery-").tempdir()?;
+        let scratch = scratch_directory(&self.config.place, SCRATCH_PREFIX)?;
         let script = scratch.path().join("detach.sql");
         // `ALTER SUBSCRIPTION` would need a session in each database.
         volatile::write(
@@ -127,7 +129,7 @@ impl Work {
 
     pub(super) fn recover(&self, installation: &Installation, log: &File) -> anyhow::Result<()> {
         let data = self.data();
-        let scratch = tempfile::Builder::new().prefix("systole-recovery-").tempdir()?;
+        let scratch = scratch_directory(&self.config.place, SCRATCH_PREFIX)?;
         let file = scratch.path().join("postgresql.conf");
         let mut server = self.isolated_server(installation, scratch.path(), &[])?;
 

@@ -13,6 +13,7 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
 use super::{Work, delete_all, delete_contents};
+use crate::confinement::{Failure, recent_denial};
 use crate::directory::{Marker, identifier, is_empty, set_generation, system, write_file};
 use crate::installation::{Installation, output, version_of};
 use crate::layout::Layout;
@@ -227,7 +228,8 @@ impl Work {
     pub(super) fn restore_error(&self) -> String {
         let log = self.restore_log();
         let reason = last_error_in(&log).unwrap_or_else(|| "no message".to_owned());
-        format!("{reason}; see {}", log.display())
+        let failure = Failure { reason, denial: recent_denial() };
+        format!("{failure}; see {}", log.display())
     }
 
     /// Waits until the child exits, or `is_done`. A cancellation kills its process group.

@@ -6,6 +6,7 @@ use database_replication::{Action, Job, OUTSIDE, Position, Quorum, Repair, Repor
 use database_replication::{Record, Server, Shared};
 
 use super::{Event, LatestRun, Supervisor, setup};
+use crate::confinement::Failure;
 use crate::directory::Marker;
 use crate::jobs::Work;
 use crate::observe::QUERY_TIME;
@@ -57,7 +58,8 @@ impl Supervisor {
             Action::Start(role) => {
                 self.journal.note(&format!("starting the server as {role:?}"));
                 if let Err(error) = self.start_server(role) {
-                    self.handle(Event::ServerEnded(format!("{error:#}")));
+                    let failure = Failure { reason: format!("{error:#}"), denial: None };
+                    self.handle(Event::ServerEnded(failure));
                 }
             }
             Action::Stop => {
@@ -185,7 +187,7 @@ impl Supervisor {
         }
         self.write_settings(false)?;
         let events = self.events.clone();
-        let ended = move |reason| _ = events.send(Event::ServerEnded(reason));
+        let ended = move |failure| _ = events.send(Event::ServerEnded(failure));
         let postmaster = Postmaster::start(
             &self.config,
             &self.installation,

@@ -13,7 +13,7 @@ use nix::sys::stat::{Mode, umask};
 
 use crate::config::{Config, Place};
 use crate::journal::Journal;
-use crate::{control, processes};
+use crate::{confinement, control, processes};
 use resource_agents_agents::ocf::Context;
 
 /// Prefix of the line that the agent maintains in `~/.postgresqlrc`.
@@ -58,10 +58,14 @@ pub(super) fn prepare(context: &Context, config: &Config) -> anyhow::Result<Unix
         create_for_user(config, directory, mode)?;
     }
     // Root must not follow symlinks in the user's directories.
-    if !place.data.starts_with(&place.user.dir) {
+    let creates_data = !place.data.starts_with(&place.user.dir) && !place.data.exists();
+    if creates_data {
         create_for_user(config, &place.data, 0o700)?;
     }
     processes::become_user(&place.user)?;
+    if creates_data {
+        confinement::label_for_server(place, &place.data);
+    }
     let logs = place.home.join("log");
     durable::create_directories(&logs, 0o700)
         .with_context(|| format!("cannot create {}", logs.display()))?;

@@ -35,6 +35,7 @@ pub(super) fn fill(
     name: &str,
     minor: u32,
     source: Option<&str>,
+    directory: Option<&str>,
 ) -> Result<(), String> {
     let staging = &staging_directory(name);
     ensure_mounted(host, minor, staging)?;
@@ -43,6 +44,11 @@ pub(super) fn fill(
     let path = &format!("{staging}/lost+found");
     if host.directory(path)? == Directory::Empty {
         host.act(Act::RemoveDirectory { path })?;
+    }
+
+    // A copy then brings the labels of its source.
+    if let Some(directory) = directory {
+        host.act(Act::Label { path: staging, like: directory })?;
     }
 
     let Some(from) = source else { return Ok(()) };

@@ -171,6 +171,11 @@ pub enum Act<'a> {
         kind: FileSystem,
         bytes: u64,
     },
+    /// Gives a directory the SELinux label that belongs to the path `like`. Does nothing on a host without SELinux.
+    Label {
+        path: &'a str,
+        like: &'a str,
+    },
     /// Copies the content, owner and mode. `to` cannot be unmounted meanwhile.
     CopyDirectory {
         from: &'a str,

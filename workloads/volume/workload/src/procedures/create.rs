@@ -128,7 +128,8 @@ impl Create {
                 Job::Format { minor, file_system: order.file_system, bytes: volume.bytes }
             }
             Phase::Filling => {
-                Job::Fill { name, minor, source: order.has_data.then_some(directory) }
+                let source = order.has_data.then(|| directory.clone());
+                Job::Fill { name, minor, source, directory: Some(directory) }
             }
             Phase::SettingAside => Job::SetAside { directory, kept: order.kept() },
             Phase::PuttingBack => Job::PutBack { directory, kept: order.kept() },
