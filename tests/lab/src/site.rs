@@ -14,10 +14,10 @@ use crate::{CLIENT, Cluster, Lab, Servers, UNPACKED};
 
 /// The directory of a lab host that has its guest's disk.
 const DIRECTORY: &str = "/var/lib/site";
-/// The name of the key with which root logs in.
+/// The name of the key with which the administrator logs in.
 const KEY: &str = "id_ed25519";
 
-/// A running site. Scripts run as in a login of root, with the host's locale and umask.
+/// A running site. Scripts run under the administrator's sudo, with the host's locale and umask.
 pub struct Site {
     servers: Servers,
     key: PathBuf,
@@ -38,6 +38,15 @@ impl Site {
 
     /// Installs the hosts, gives them these `.deb` files, and waits until they have booted.
     pub fn boot(name: &str, packages: &[PathBuf]) -> anyhow::Result<Site> {
+        Site::boot_with_policy(name, packages, &[])
+    }
+
+    /// The same, with hosts that enforce the SELinux policy in these CIL modules, if there are any.
+    pub fn boot_with_policy(
+        name: &str,
+        packages: &[PathBuf],
+        modules: &[&str],
+    ) -> anyhow::Result<Site> {
         let lab = Lab::builder(name, 3)
             .command(["bash", "-c", include_str!("../site/host.sh")])
             .env("REGISTER_SHIM", crate::guest::register_shim())
@@ -50,6 +59,12 @@ impl Site {
         run(Command::new("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-f"]).arg(&key))?;
         fs::write(files.path().join("install.sh"), include_str!("../site/install.sh"))?;
         fs::write(files.path().join("neighbours.sh"), include_str!("../site/neighbours.sh"))?;
+        fs::write(files.path().join("selinux.sh"), include_str!("../site/selinux.sh"))?;
+        for (number, module) in modules.iter().enumerate() {
+            let policy = files.path().join("policy");
+            fs::create_dir_all(&policy)?;
+            fs::write(policy.join(format!("stub{number}.cil")), module)?;
+        }
 
         for (number, host) in (1..).zip(lab.nodes()) {
             make_disk(&lab, host, number, files.path(), packages)?;
@@ -69,21 +84,26 @@ impl Site {
         self.until(&format!("{host} has booted"), || self.try_run(host, "true").is_ok());
     }
 
-    /// The text of a script that takes a host's name and a command, and runs the command there. It logs in with ssh,
-    /// from the lab's client. Without a command it starts a shell.
+    /// The text of a script that takes a host's name and a command, and runs the command there. It logs in with ssh
+    /// from the lab's client, and uses sudo. Without a command it starts a shell.
     pub fn login_script(&self) -> anyhow::Result<String> {
         let client = self.init(CLIENT)?;
         let key = self.key.display();
         Ok(format!(
-            r#"#!/bin/sh
+            r#"#!/bin/bash
 host=${{1:?usage: $0 HOST [COMMAND]}}
 shift
 if [ "$host" = {CLIENT} ]; then
     exec nsenter --target {client} --net env no_proxy='*' sh -c "${{*:-bash}}"
 fi
+if [ $# = 0 ]; then
+    set -- -t sudo --login
+else
+    set -- sudo env --chdir=/root bash --login -c "$(printf %q "$*")"
+fi
 exec nsenter --target {client} --net ssh -F none -i {key} -o LogLevel=error -o ConnectTimeout=20 \
     -o ServerAliveInterval=10 -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null \
-    "root@10.77.0.${{host#node}}" "$@"
+    "admin@10.77.0.${{host#node}}" "$@"
 "#
         ))
     }

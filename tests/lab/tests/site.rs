@@ -4,6 +4,7 @@
 //! steps it adds what the tutorial lacks: a resource from XML, a container, and the loss of a card.
 
 mod drill;
+mod selinux;
 mod standby;
 mod takeover;
 
@@ -81,18 +82,35 @@ fn assert_untidy(site: &Site) {
     for node in Site::SERVERS {
         assert_eq!(site.run(node, "umask; echo $LANG"), "0077\nde_DE.UTF-8\n");
         site.run(node, "findmnt --options noexec /tmp; findmnt '/srv/Gemeinsame Daten'");
-        site.run(node, "systemctl is-active neighbours; iptables -S | grep 'INPUT DROP'");
-        site.run(node, "ip link show podman0");
+        site.run(node, "systemctl is-active neighbours; ip link show podman0");
+        site.run(node, "sshd -T | grep -x 'permitrootlogin no'; test $SUDO_USER = admin");
     }
+
+    site.run(
+        "node1",
+        "LC_ALL=C nmcli --get-values GENERAL.STATE device show br0 | grep -x '100 (connected)'",
+    );
+    site.run("node1", "firewall-cmd --state");
+    site.run(
+        "node2",
+        "networkctl status vmbr0 | grep netplan; LC_ALL=C ufw status | grep -x 'Status: active'",
+    );
+}
+
+fn run_on_all_hosts(site: &Site, script: &str) {
+    std::thread::scope(|scope| {
+        for host in site.nodes() {
+            scope.spawn(move || site.run(host, script));
+        }
+    });
 }
 
 fn create_cluster(site: &Site) {
-    std::thread::scope(|scope| {
-        for host in site.nodes() {
-            scope.spawn(move || site.run(host, &block("1. Install", 0)));
-        }
-    });
+    run_on_all_hosts(site, &block("1. Install", 0));
+    set_up_cluster(site);
+}
 
+fn set_up_cluster(site: &Site) {
     let devices = block("2. Create the cluster", 0).replace("ip=10.0.1.", "ip=10.77.1.");
     site.run("node1", &devices.replace("username=fence", &format!("username={BMC_USER}")));
 

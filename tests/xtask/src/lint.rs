@@ -37,6 +37,7 @@ const SCRIPTS: [&str; 30] = [
     "tests/lab/site/host.sh",
     "tests/lab/site/install.sh",
     "tests/lab/site/neighbours.sh",
+    "tests/lab/site/selinux.sh",
     "tests/lab/site/system.sh",
     "tests/lab/tests/container/role.sh",
     "tests/oracle/agents/alert",

@@ -1,4 +1,4 @@
-//! The RPM's SELinux module, compiled by `semodule` into a stub policy. No kernel enforces the result.
+//! The RPM's SELinux module, compiled by `semodule` into a stub policy. `site::selinux` enforces the result.
 
 use super::stubs::Rhel;
 
@@ -45,10 +45,10 @@ fn the_rpm_installs_and_removes_its_policy_module() {
     }
 
     // The optional rules take effect when other modules define their types.
-    host.run(
-        "printf '(type %s)' container_file_t container_ro_file_t boothd_t drbd_t >/run/others.cil
-         semodule --noreload --install /run/others.cil",
-    );
+    let containers = policy.replace("policy.cil", "containers.cil");
+    host.run(&format!(
+        "echo '(type boothd_t)' >/run/booth.cil; semodule --noreload --install /run/booth.cil {containers}"
+    ));
     assert_eq!(label(SCRIPT), "container_ro_file_t");
     assert_eq!(label("/var/log/pacemaker/bundles/web-0/log"), "container_file_t");
     assert_eq!(label("/var/lib/pacemaker/cib/cib.xml"), "cluster_var_lib_t");
@@ -56,9 +56,9 @@ fn the_rpm_installs_and_removes_its_policy_module() {
         "checkpolicy -M -b -F -o /run/rules /etc/selinux/targeted/policy/policy.*; cat /run/rules",
     );
     for rule in [
-        "typeattribute boothd_t systole_client_domain;",
-        "typeattribute dlm_controld_t systole_client_domain;",
-        "typeattribute drbd_t systole_client_domain;",
+        "typeattribute boothd_t any_type, systole_client_domain;",
+        "typeattribute dlm_controld_t any_type, systole_client_domain;",
+        "typeattribute drbd_t any_type, daemon, domain, systole_client_domain;",
         "type_transition cluster_t cluster_var_lib_t:dir container_ro_file_t \"bundles\";",
         "type_transition cluster_t cluster_var_log_t:dir container_file_t \"bundles\";",
     ] {

@@ -16,9 +16,15 @@ const PAGES: [&str; 5] =
 const AS_UNDER_COMPOSE: [&str; 5] = ["1", "1 hello", "1", "1 hello", "1"];
 
 /// What the manual asks of a server with replicated volumes.
-const PREPARE_STORAGE: &str = "vgcreate systole /dev/ubdb
-    iptables -A INPUT -p tcp --dport 7788:7799 -j ACCEPT
-    sed -i '/^COMMIT/i -A INPUT -p tcp --dport 7788:7799 -j ACCEPT' /etc/iptables/rules.v4";
+fn prepare_storage(site: &Site) {
+    for node in Site::SERVERS {
+        site.run(node, "vgcreate systole /dev/ubdb");
+    }
+
+    let port = "--add-port=7788-7799/tcp";
+    site.run("node1", &format!("firewall-cmd {port}; firewall-cmd --permanent {port}"));
+    site.run("node2", "ufw allow 7788:7799/tcp");
+}
 
 /// An engine stalls a guest on a busy machine for longer than the default timers allow.
 fn raise_timers(site: &Site) {
@@ -118,9 +124,10 @@ fn start_under_compose(runtime: Runtime) -> Site {
 
     create_cluster(&site);
     raise_timers(&site);
+    prepare_storage(&site);
     std::thread::scope(|scope| {
         for node in Site::SERVERS {
-            let script = format!("{PREPARE_STORAGE}\n{}", prepare_engine(runtime));
+            let script = prepare_engine(runtime);
             let site = &site;
             scope.spawn(move || site.run(node, &script));
         }
