@@ -11,7 +11,7 @@ const ACTIONLINT_VERSION: &str = "1.7";
 const WORKFLOWS: [&str; 2] = [".github/workflows/ci.yml", ".github/workflows/release.yml"];
 
 /// The shell scripts that are linted.
-const SCRIPTS: [&str; 30] = [
+const SCRIPTS: [&str; 31] = [
     ".ci/run",
     "cli/systole/package/await-predecessors",
     "cli/systole/package/follow-daemon",
