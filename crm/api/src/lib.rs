@@ -29,8 +29,8 @@ use serde::{Deserialize, Serialize};
 /// Supported protocol versions. See `manual/src/developers/extending.md` for how to change a message and when to raise them.
 pub const PROTOCOL: Versions = Versions::new(9, 10);
 
-/// Fallback for 0.6.0: the first version of the protocol that has [`Request::Evidence`] and
-/// [`Request::ReloadService`].
+/// Fallback for 0.6.0: the first version of the protocol that has [`Request::Evidence`],
+/// [`Request::ReloadService`] and [`Request::PasswordStamp`].
 pub const EVIDENCE_SINCE: u8 = 10;
 
 /// Error returned when a remote node of a Pacemaker cluster rejects a transaction. Tools match on this text.
@@ -225,6 +225,9 @@ pub enum Request {
     Evidence,
     /// Test, copy and apply the files of a service. Answered when that has ended, or has been undone.
     ReloadService(reload::Order),
+    /// A digest that changes with a user's password, so that a service can end the user's sessions. It is refused for an
+    /// account that is locked or has expired. Restricted to root and the cluster user.
+    PasswordStamp { user: String },
 }
 
 /// A tool's command about a procedure: planned work of several steps, which the cluster carries
@@ -356,6 +359,8 @@ pub enum Response {
     Evidence(BTreeMap<String, crm_readiness::Records>),
     /// Answer to [`Request::ReloadService`].
     ServiceReloaded(Box<reload::Report>),
+    /// Answer to [`Request::PasswordStamp`].
+    PasswordStamp(String),
 }
 
 /// Whether a change of the CIB would violate a hold or a disruption limit, or endanger the copies

@@ -107,6 +107,7 @@ pub(crate) fn authorize(
         | Request::OrderProcedure(_)
         | Request::Alone(_)
         | Request::ActFor { .. }
+        | Request::PasswordStamp { .. }
         | Request::CheckLogin { .. } => acls_if(is_restricted(cib, who)),
         Request::Drill(_) => require(false, "make this request: use 'systole drill'"),
         Request::Shutdown | Request::Objections => require(

@@ -213,6 +213,18 @@ impl Cluster {
         }
     }
 
+    /// See [`Request::PasswordStamp`]. Fallback for 0.6.0: `None`.
+    ///
+    /// # Errors
+    /// As [`Cluster::ask`].
+    pub fn password_stamp(&mut self, user: &str) -> anyhow::Result<Option<String>> {
+        if !self.supports(crm_api::EVIDENCE_SINCE)? {
+            return Ok(None);
+        }
+        let request = Request::PasswordStamp { user: user.to_owned() };
+        Ok(Some(payload!(self.ask(request)?, PasswordStamp)))
+    }
+
     /// Adds the members' records of evidence. A remote node does not serve them.
     fn with_records(&mut self, mut results: Results) -> anyhow::Result<Results> {
         if results.is_empty() {

@@ -1,16 +1,28 @@
-//! Whether an administrator has disabled a user's account. Only root can read that, so the daemon checks it for
-//! the web server, whose sessions and tokens outlast a login.
+//! Whether an administrator has disabled a user's account, or changed its password. Only root can read that, so the
+//! daemon checks it for the web server, whose sessions and tokens outlast a login.
 
 use std::ffi::{CStr, CString};
 use std::mem::MaybeUninit;
 use std::time::SystemTime;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
+use sha2::{Digest, Sha256};
+
 /// Far more than a name and a password hash need.
 const ENTRY_BYTES: usize = 4096;
 const DAY_S: u64 = 24 * 60 * 60;
 
-/// What is wrong with an account, as a predicate. `None` also if it has no shadow entry. May block.
-pub(super) fn defect(user: &str) -> Option<&'static str> {
+/// What the shadow entry of an account says.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Account {
+    /// What is wrong with it, as a predicate.
+    pub(super) defect: Option<&'static str>,
+    /// A digest of the password's salted hash. Without the salt, it is of no use for guessing the password.
+    pub(super) stamp: String,
+}
+
+/// `None` if the account has no shadow entry. May block.
+pub(super) fn read(user: &str) -> Option<Account> {
     let name = CString::new(user).ok()?;
     let mut entry = MaybeUninit::<libc::spwd>::uninit();
     let mut strings = [0; ENTRY_BYTES];
@@ -28,7 +40,10 @@ pub(super) fn defect(user: &str) -> Option<&'static str> {
         hash = unsafe { CStr::from_ptr(entry.sp_pwdp) }.to_bytes();
     }
     let today = SystemTime::UNIX_EPOCH.elapsed().ok()?.as_secs() / DAY_S;
-    judge(hash, u64::try_from(entry.sp_expire).ok(), today)
+    Some(Account {
+        defect: judge(hash, u64::try_from(entry.sp_expire).ok(), today),
+        stamp: BASE64_STANDARD.encode(Sha256::digest(hash)),
+    })
 }
 
 /// An account that never had a password, such as one for a token, also has a `!`, but no hash behind it.
@@ -49,7 +64,7 @@ mod tests {
             assert_eq!(judge(hash.as_bytes(), None, 100), None, "{hash}");
         }
         assert_eq!(judge(b"!$6$salt$hash", None, 100), Some("is locked"));
-        assert_eq!(defect("no such user"), None);
+        assert_eq!(read("no such user"), None);
     }
 
     #[test]

@@ -216,6 +216,12 @@ impl IpcContext {
                         Err((code, reason)) => failed(code, reason),
                     }
                 }
+                Ok(Some(Request::PasswordStamp { user })) => {
+                    match self.resolver.password_stamp(&peer, &user).await {
+                        Ok(stamp) => Response::PasswordStamp(stamp),
+                        Err((code, reason)) => failed(code, reason),
+                    }
+                }
                 Ok(Some(Request::CheckLogin { login, from })) => {
                     self.check_login(&peer, login, &from).await
                 }

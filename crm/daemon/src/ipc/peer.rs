@@ -19,6 +19,8 @@ use tokio::net::unix::UCred;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
+use super::account::{self, Account};
+
 /// Members of this group may connect.
 const GROUP: &str = "haclient";
 /// The cluster user.
@@ -134,22 +136,38 @@ impl PeerResolver {
         groups: Option<Vec<String>>,
     ) -> Result<Requester, Refusal> {
         let who = self.on_behalf_of(own, user, groups).await?;
-        if who.user == own.user {
-            return Ok(who);
+        if who.user != own.user {
+            self.enabled_account(&who.user).await?;
         }
+        Ok(who)
+    }
 
-        let name = who.user.clone();
-        let user = &who.user;
-        match within(&self.lookups, LOOKUP_TIMEOUT, move || super::account::defect(&name)).await {
-            None => Err(lookup_timed_out(&format!("user {user}"), user)),
-            Some(Some(defect)) => {
-                let reason = format!(
-                    "the account of user {user} {defect} on this node; root can enable it with usermod"
-                );
-                Err((exit::INSUFFICIENT_PRIVILEGES, reason))
-            }
-            Some(None) => Ok(who),
+    /// See [`crm_api::Request::PasswordStamp`].
+    pub(super) async fn password_stamp(
+        &self,
+        own: &Requester,
+        user: &str,
+    ) -> Result<String, Refusal> {
+        if !is_trusted(&own.user) {
+            let reason = format!("user {} is not permitted to examine other accounts", own.user);
+            return Err((exit::INSUFFICIENT_PRIVILEGES, reason));
         }
+        Ok(self.enabled_account(user).await?.stamp)
+    }
+
+    async fn enabled_account(&self, user: &str) -> Result<Account, Refusal> {
+        let name = user.to_owned();
+        let found = within(&self.lookups, LOOKUP_TIMEOUT, move || account::read(&name)).await;
+        let found = found.ok_or_else(|| lookup_timed_out(&format!("user {user}"), user))?;
+
+        let account = found.unwrap_or_default();
+        if let Some(defect) = account.defect {
+            let reason = format!(
+                "the account of user {user} {defect} on this node; root can enable it with usermod"
+            );
+            return Err((exit::INSUFFICIENT_PRIVILEGES, reason));
+        }
+        Ok(account)
     }
 
     /// The identity that applies when the peer `own` impersonates `user`. `groups` are looked up if not

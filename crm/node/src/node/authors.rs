@@ -12,6 +12,7 @@ use crm_attributes::{Change, Update};
 use crm_controller::Level;
 use crm_history::{Fact, ticket_actions};
 use crm_procedures::orders;
+use crm_service::expiry::OF_WEB_SERVER;
 use membership_base::{Instant, NodeId};
 
 use super::Node;
@@ -113,6 +114,8 @@ impl Node {
             Request::UpdateAttributes(_) | Request::ClearAttributes { .. } if who.may_be_agent => {
                 return None;
             }
+            // A web server publishes these by itself, and they end with it.
+            Request::ClearAttributes { prefix, .. } if prefix == OF_WEB_SERVER => return None,
             Request::UpdateAttributes(updates) => return self.describe_updates(updates),
             Request::ClearAttributes { node, prefix } => {
                 on_node(format!("delete the attributes {prefix}* of {node}"), node)
@@ -200,6 +203,7 @@ impl Node {
             | Request::Alone(_)
             | Request::Readiness
             | Request::CheckLogin { .. }
+            | Request::PasswordStamp { .. }
             | Request::History { .. }
             | Request::Log { .. }
             | Request::AwaitIdle { .. }
@@ -227,7 +231,9 @@ impl Node {
     fn describe_updates(&self, updates: &[Update]) -> Option<crm_history::Request> {
         let mut clauses = Vec::new();
         let mut nodes = Vec::new();
-        for Update { name, node, change, .. } in updates.iter().filter(|update| !update.private) {
+        let is_ordered =
+            |update: &&Update| !update.private && !update.name.starts_with(OF_WEB_SERVER);
+        for Update { name, node, change, .. } in updates.iter().filter(is_ordered) {
             let old = self.attributes.get(node, name);
             clauses.push(match change {
                 Change::Set(value) if old != Some(value) => {

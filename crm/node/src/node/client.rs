@@ -269,6 +269,7 @@ impl Node {
             | Request::Reload { .. }
             | Request::ActFor { .. }
             | Request::CheckLogin { .. }
+            | Request::PasswordStamp { .. }
             | Request::History { .. }
             | Request::Incidents
             | Request::CheckChange(_)

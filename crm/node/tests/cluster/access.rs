@@ -219,6 +219,7 @@ fn all_requests() -> Vec<(Request, &'static str)> {
         (Request::FailResource { node: node(), resource: resource() }, "+++?"),
         (Request::Alone(crm_api::alone::Command::RemoveDevice { id: resource() }), "+++?"),
         (Request::ActFor { user: "root".into(), groups: None }, "+++?"),
+        (Request::PasswordStamp { user: "root".into() }, "+++?"),
         (Request::CheckLogin { login, from: String::new() }, "+++?"),
         (Request::Shutdown, "++--"),
         (Request::ExpectVotes(1), "+---"),
