@@ -484,15 +484,48 @@ fn no_report() -> anyhow::Error {
     anyhow::anyhow!("the drill has ended without a report; see 'systole procedure list'")
 }
 
+/// The drill that is in progress, as a sentence.
+///
+/// # Errors
+/// As [`Cluster::ask`].
+pub fn in_progress(cluster: &mut Cluster) -> anyhow::Result<Option<String>> {
+    Ok(running(cluster)?.map(|progress| procedure::Procedure::from(progress).text))
+}
+
+fn running(cluster: &mut Cluster) -> anyhow::Result<Option<Progress>> {
+    let is_it = |progress: &Progress| progress.kind == drill::KIND && !progress.state.has_ended();
+    Ok(procedure_list::all(cluster)?.into_iter().find(is_it))
+}
+
+/// The failed steps for which no later drill has tried their service on their node again, by the ids of their reports.
+pub fn failed_steps(cib: &cib_xml::Doc) -> Vec<(String, Step)> {
+    let mut failed: Vec<(String, Step)> = Vec::new();
+    for report in all(cib) {
+        for step in report.steps {
+            if step.verdict == Verdict::Passed || step.verdict.is_bad() {
+                let is_same = |known: &Step| {
+                    (&known.kind, &known.service, &known.node)
+                        == (&step.kind, &step.service, &step.node)
+                };
+                failed.retain(|(id, known)| *id == report.id || !is_same(known));
+            }
+            if step.verdict.is_bad() {
+                failed.push((report.id.clone(), step));
+            }
+        }
+    }
+
+    let exists = |id: &String| edit::resource(cib, id).is_some();
+    failed.retain(|(_, step)| step.service.as_ref().is_none_or(exists));
+    failed
+}
+
 /// Makes the drill in progress stop and put the services back. Returns whether there was one.
 ///
 /// # Errors
 /// As [`Cluster::ask`].
 pub fn cancel(cluster: &mut Cluster) -> anyhow::Result<bool> {
-    let is_it = |progress: &Progress| progress.kind == drill::KIND && !progress.state.has_ended();
-    let Some(progress) = procedure_list::all(cluster)?.into_iter().find(is_it) else {
-        return Ok(false);
-    };
+    let Some(progress) = running(cluster)? else { return Ok(false) };
     procedure::order(cluster, &crm_api::ProcedureOrder::Cancel(progress.id))?;
     Ok(true)
 }

@@ -6,4 +6,5 @@ pub mod check;
 pub mod faults;
 pub mod forecast;
 pub mod readiness;
+pub mod service;
 pub mod verify;

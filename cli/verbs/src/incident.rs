@@ -58,7 +58,7 @@ pub(crate) fn run(session: &mut Session, args: Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn drill_mark(incident: &Incident) -> &'static str {
+pub(crate) fn drill_mark(incident: &Incident) -> &'static str {
     if incident.is_drill { " [drill]" } else { "" }
 }
 

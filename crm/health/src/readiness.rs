@@ -90,6 +90,17 @@ pub enum EvidenceLevel {
     Nothing,
 }
 
+impl EvidenceLevel {
+    pub fn describe(self) -> &'static str {
+        match self {
+            EvidenceLevel::Served => "it has served a client there",
+            EvidenceLevel::Started => "it has run there",
+            EvidenceLevel::Checked => "the node has what it is known to need",
+            EvidenceLevel::Nothing => "nothing is known",
+        }
+    }
+}
+
 /// A node's state for a resource. With `excluded`, constraints or the node's own state rule it out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]

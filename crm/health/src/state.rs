@@ -96,6 +96,18 @@ impl ClusterState {
         services::host(&self.view, rsc).filter(|node| self.is_present(node))
     }
 
+    /// Whether this partition has no quorum, so that the nodes outside it may run anything.
+    pub fn is_cut_off(&self) -> bool {
+        let mut nodes = self.info.nodes.iter();
+        self.is_live && !self.info.quorate && nodes.any(|(_, _, is_member)| !is_member)
+    }
+
+    /// Whether it cannot be known here what this node runs.
+    pub fn is_out_of_sight(&self, node: &str) -> bool {
+        let is_lost = |known: &NodeView| *known.name == *node && !known.online && known.unclean;
+        (self.is_cut_off() && self.is_absent(node)) || self.view.nodes.iter().any(is_lost)
+    }
+
     /// Whether some nodes may run Pacemaker, and form another cluster.
     pub(crate) fn is_in_takeover(&self) -> bool {
         takeover::record::is_unfinished(&self.cib, self.now)

@@ -262,7 +262,7 @@ fn resources(cluster: &ClusterState) -> Vec<Resource> {
         resources.push(Resource { instances, ..top });
     }
 
-    if !hidden::nodes(cluster).is_empty() {
+    if cluster.is_cut_off() || !hidden::nodes(cluster).is_empty() {
         hidden::mark_unknown(&mut resources);
     } else if cluster.is_live && cluster.info.dc.is_some() {
         probes::mark_unknown(&mut resources, view, model, model.now);

@@ -3,15 +3,19 @@
 
 mod administrator;
 mod applications;
+mod confirmations;
 mod forms;
-mod overview;
-mod routine;
-
-mod updates;
-
-mod readiness;
-
 mod incidents;
+mod liveness;
+mod overview;
+mod packaged;
+mod readiness;
+mod routine;
+mod service;
+mod sessions;
+mod updates;
+mod validation;
+mod volumes;
 
 use std::path::Path;
 use std::time::Duration;
@@ -36,17 +40,24 @@ const FOCUS: &str = "const at = document.activeElement;
 const RULES: &str = r#"<acls><acl_role id="look"><acl_permission id="look-1" kind="read" xpath="/cib"/>
 </acl_role><acl_target id="ann"><role id="look"/></acl_target></acls>"#;
 
-/// A browser on the first node, where the server runs as well.
+/// A browser, by default on the first node, where the server runs as well.
 struct Browser<'a> {
     cluster: &'a Cluster,
+    host: &'a str,
     session: String,
+    /// The console that it opens.
+    url: String,
 }
 
 impl<'a> Browser<'a> {
     fn start(cluster: &'a Cluster) -> Browser<'a> {
+        Browser::start_on(cluster, "node1")
+    }
+
+    fn start_on(cluster: &'a Cluster, host: &'a str) -> Browser<'a> {
         let driver = "exec chromedriver --port=9515 >/run/driver.log 2>&1";
-        cluster.spawn("node1", &["sh", "-c", driver]).unwrap();
-        let mut browser = Browser { cluster, session: String::new() };
+        cluster.spawn(host, &["sh", "-c", driver]).unwrap();
+        let mut browser = Browser { cluster, host, session: String::new(), url: URL.to_owned() };
         let ready = || browser.call("GET", "/status", &json!({}))["ready"] == true;
         cluster.wait("the browser's driver is ready", ready);
         let options = json!({ "args": [
@@ -54,7 +65,7 @@ impl<'a> Browser<'a> {
             "--user-data-dir=/run/chromium", "--window-size=1100,800",
         ] });
         let timeouts = json!({ "script": 80_000 });
-        let always = json!({ "goog:chromeOptions": options, "timeouts": timeouts });
+        let always = json!({ "goog:chromeOptions": options, "timeouts": timeouts, "acceptInsecureCerts": true });
         let wanted = json!({ "capabilities": { "alwaysMatch": always } });
         let begun = browser.call("POST", "/session", &wanted);
         browser.session = format!("/session/{}", begun["sessionId"].as_str().expect("a session"));
@@ -68,13 +79,13 @@ impl<'a> Browser<'a> {
         if method == "POST" {
             words.extend(["--header", "Content-Type: application/json", "--data", &body]);
         }
-        let output = self.cluster.exec("node1", &words, Duration::from_secs(90)).unwrap();
+        let output = self.cluster.exec(self.host, &words, Duration::from_secs(90)).unwrap();
         let mut answer: Value = serde_json::from_str(&output.stdout).unwrap_or_default();
         answer["value"].take()
     }
 
     fn open(&self, path: &str) {
-        self.call("POST", "/url", &json!({ "url": format!("{URL}{path}") }));
+        self.call("POST", "/url", &json!({ "url": format!("{}{path}", self.url) }));
     }
 
     fn script(&self, script: &str) -> Value {
@@ -155,6 +166,45 @@ impl<'a> Browser<'a> {
         self.click("css selector", "main button");
     }
 
+    /// Logs in, and waits for the overview.
+    fn enter_console(&self) {
+        self.open("/");
+        self.log_in(PASSWORD);
+        self.wait_text("This partition has");
+    }
+
+    /// Replaces the content of a field.
+    fn set(&self, id: &str, value: &str) {
+        self.script(&format!("document.getElementById('{id}').value = ''"));
+        self.enter(&format!("#{id}"), value);
+    }
+
+    /// Presses the main button, and waits for the next page.
+    #[track_caller]
+    fn submit(&self, next: &str) {
+        self.click("css selector", "main .actions button");
+        self.wait_text(next);
+    }
+
+    /// Presses the main button, again while the next page loads, and sends the form once more when that has come.
+    #[track_caller]
+    fn submit_repeatedly(&self, next: &str) {
+        let sent = self.script(
+            "const button = document.querySelector('main .actions button');
+            const body = new URLSearchParams(new FormData(button.form, button)).toString();
+            setTimeout(() => button.click());
+            setTimeout(() => button.click(), 60);
+            return [button.form.getAttribute('action'), body]",
+        );
+        self.wait_text(next);
+
+        let again = self.script(&format!(
+            "return fetch({}, {{ method: 'POST', body: new URLSearchParams({}) }}).then((r) => r.text())",
+            sent[0], sent[1]
+        ));
+        assert!(again.as_str().is_some_and(|page| page.contains(next)), "{again}");
+    }
+
     /// Sends a browser emulation command.
     fn emulate(&self, command: &str, params: &Value) {
         let body = json!({ "cmd": format!("Emulation.{command}"), "params": params });
@@ -164,7 +214,7 @@ impl<'a> Browser<'a> {
     /// Checks that the page fits a desktop and a phone, and saves screenshots of both if they are enabled.
     #[track_caller]
     fn check_layout(&self, name: &str) {
-        for (name, width) in [(name, 1280), (&format!("phone-{name}"), 390)] {
+        for (name, width) in [(name, 1280), (&format!("phone-{name}"), 375)] {
             let size =
                 json!({ "width": width, "height": 760, "deviceScaleFactor": 1, "mobile": false });
             self.emulate("setDeviceMetricsOverride", &size);
@@ -295,6 +345,7 @@ fn work_with_keys(browser: &Browser<'_>) {
         ("Stop managing", "Stop managing web", true),
         ("Resume managing", "Resume managing web", true),
     ] {
+        cluster.settle();
         browser.tab_to(action);
         browser.press(ENTER);
         browser.wait_text("\nEffects\n");
@@ -303,6 +354,19 @@ fn work_with_keys(browser: &Browser<'_>) {
         browser.wait_text("Done.");
         cluster.wait(title, || runs() == starts);
     }
+
+    // A form, its preview and its confirmation.
+    cluster.settle();
+    browser.tab_to("Edit");
+    browser.press(ENTER);
+    browser.wait_text("Edit web");
+    browser.tab_to("Skip to the content");
+    browser.press(ENTER);
+    browser.press(&format!("{TAB}site{ENTER}"));
+    browser.wait_text("Change web?");
+    browser.tab_to("Change web");
+    browser.press(ENTER);
+    browser.wait_text("part of site");
 
     // With a mouse, the exact times appear as tooltips.
     browser.tab_to("Exact times");
@@ -341,7 +405,7 @@ fn an_operator_sees_a_failover_and_moves_and_repairs_a_resource() {
     browser.open("/");
     browser.wait_text("Healthy: ");
     for (name, width, scheme) in
-        [("overview", 1000, "light"), ("overview-dark", 1000, "dark"), ("phone", 390, "light")]
+        [("overview", 1000, "light"), ("overview-dark", 1000, "dark"), ("phone", 375, "light")]
     {
         browser.picture(name, width, scheme);
     }
@@ -350,10 +414,10 @@ fn an_operator_sees_a_failover_and_moves_and_repairs_a_resource() {
     browser.open("/graph");
     browser.wait_text("db-clone is promoted before web starts");
     browser.picture("graph", 1000, "light");
-    browser.picture("phone-graph", 390, "dark");
+    browser.picture("phone-graph", 375, "dark");
     browser.click("css selector", "svg a[href='/resources/web']");
     browser.wait_text("Restart");
-    browser.picture("phone-resource", 390, "light");
+    browser.picture("phone-resource", 375, "light");
     browser.open("/");
     browser.wait_text("Healthy: ");
     browser.script("window.kept = true");
@@ -444,7 +508,7 @@ fn an_operator_sees_a_failover_and_moves_and_repairs_a_resource() {
         !text.contains("Waiting for the first response") && !text.contains("No response since")
     });
     browser.picture("clusters", 1000, "light");
-    browser.picture("phone-clusters", 390, "dark");
+    browser.picture("phone-clusters", 375, "dark");
 
     work_with_keys(&browser);
 
@@ -465,7 +529,17 @@ fn an_operator_sees_a_failover_and_moves_and_repairs_a_resource() {
         assert_eq!(browser.text_of("main a.button"), "", "{action} is offered");
     }
     assert_eq!(browser.open_each_link(), ["Overview", "Constraints", "Planned work"]);
-    browser.open("/nodes/node3/change?action=fence");
-    browser.enter("#name", &format!("node3{ENTER}"));
-    browser.wait_text("Permission denied");
+    for path in [
+        "/nodes/node3/change?action=fence",
+        "/nodes/node3/change?action=standby",
+        "/resources/web/change?action=restart",
+        "/resources/web/edit",
+        "/resources/web/delete",
+        "/resources/web/reload",
+        "/new-resource",
+        "/constraints/new",
+    ] {
+        browser.open(path);
+        assert!(browser.text_of("h1").contains("Permission denied"), "{path}: {}", browser.text());
+    }
 }

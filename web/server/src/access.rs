@@ -1,8 +1,8 @@
 //! Authentication: logins and sessions.
 //!
 //! The daemon checks passwords with PAM, because this process lacks the privilege. A successful login gets a
-//! random cookie, of which only the hash is kept, in memory, so a server restart ends all sessions. Programs
-//! use API tokens ([`crate::tokens`]).
+//! random cookie, of which only the hash is kept, in memory, so a server restart ends all sessions. So does a
+//! changed password or a disabled account. Programs use API tokens ([`crate::tokens`]).
 
 mod sessions;
 mod throttle;
@@ -10,13 +10,14 @@ mod throttle;
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use axum::extract::{FromRef, FromRequestParts};
 use axum::http::request::Parts;
 use axum::http::uri::{Authority, Uri};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use cib_store::acl::Scope;
 use crm_api::{Login, Request, Response};
 use tokio::sync::Semaphore;
 
@@ -25,12 +26,17 @@ use crate::daemon::Daemon;
 use crate::problem::Problem;
 use crate::tokens::{Reach, Tokens};
 use sessions::Sessions;
+pub(crate) use sessions::random_text;
 use throttle::Throttle;
 
 /// The name of the cookie.
 const COOKIE: &str = "systole";
 /// Maximum concurrent password checks. PAM may take seconds for each.
 const CHECKS_MAX: usize = 8;
+/// How often the accounts of all sessions are examined, for event streams and for a lock that is lifted again.
+const ACCOUNTS_POLL: Duration = Duration::from_secs(2);
+/// A daemon that takes longer to examine an account cannot serve its request either.
+const ACCOUNT_TIME: Duration = Duration::from_secs(2);
 
 /// Sessions and login throttling state.
 pub(crate) struct Access {
@@ -38,6 +44,8 @@ pub(crate) struct Access {
     sessions: Mutex<Sessions>,
     throttle: Mutex<Throttle>,
     checks: Semaphore,
+    /// With its own limit of requests, so that a busy server still examines accounts.
+    daemon: Daemon,
     /// Whether browsers send the cookie over encrypted connections only.
     secure: bool,
 }
@@ -83,7 +91,14 @@ impl Credential {
 impl Access {
     pub(crate) fn new(secure: bool, state_dir: &Path) -> Access {
         let (tokens, (sessions, throttle)) = (Tokens::of(state_dir), Default::default());
-        Access { tokens, sessions, throttle, checks: Semaphore::new(CHECKS_MAX), secure }
+        Access {
+            tokens,
+            sessions,
+            throttle,
+            checks: Semaphore::new(CHECKS_MAX),
+            daemon: Daemon::new(),
+            secure,
+        }
     }
 
     fn sessions(&self) -> MutexGuard<'_, Sessions> {
@@ -92,6 +107,44 @@ impl Access {
 
     fn throttle(&self) -> MutexGuard<'_, Throttle> {
         self.throttle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The user of a request's session, and that user's last known rights. This does not keep the session alive.
+    pub(crate) fn session(&self, headers: &HeaderMap) -> Option<(String, Option<Scope>)> {
+        self.sessions().owner(cookie(headers)?, Instant::now())
+    }
+
+    pub(crate) fn remember(&self, headers: &HeaderMap, scope: Scope) {
+        if let Some(secret) = cookie(headers) {
+            self.sessions().remember(secret, scope);
+        }
+    }
+
+    /// Ends the sessions of a user whose password has changed, or whose account is disabled.
+    async fn examine_account(&self, user: &str) {
+        let asked = Instant::now();
+        if !self.sessions().stamped_users(asked).contains(user) {
+            return;
+        }
+        match tokio::time::timeout(ACCOUNT_TIME, stamp_of(&self.daemon, user)).await {
+            Ok(Ok(Some(stamp))) => self.sessions().end_outdated(user, Some(&stamp), asked),
+            Ok(Err(problem)) if problem.code() == StatusCode::FORBIDDEN => {
+                self.sessions().end_outdated(user, None, asked);
+            }
+            // "Could not ask" is no reason to log anybody out.
+            Ok(Ok(None) | Err(_)) | Err(_) => {}
+        }
+    }
+
+    /// Runs as long as the server does.
+    pub(crate) async fn end_revoked_sessions(self: Arc<Access>) {
+        loop {
+            tokio::time::sleep(ACCOUNTS_POLL).await;
+            let users = self.sessions().stamped_users(Instant::now());
+            for user in users {
+                self.examine_account(&user).await;
+            }
+        }
     }
 
     /// Builds the cookie header; an empty value deletes the cookie.
@@ -130,13 +183,14 @@ pub(crate) async fn log_in(
         access.throttle().forget(&who);
     }
     let name = checked?;
-    let secret = access.sessions().begin(&name, Instant::now()).map_err(|_| {
-        Problem::new(
-            StatusCode::INTERNAL_SERVER_ERROR,
-            "the system random number generator is unavailable",
-        )
-    })?;
+    let stamp = stamp_of(daemon, &name).await?;
+    let secret = access.sessions().begin(&name, stamp, Instant::now())?;
     Ok((User { name }, access.cookie(&secret)))
+}
+
+async fn stamp_of(daemon: &Daemon, user: &str) -> Result<Option<String>, Problem> {
+    let user = user.to_owned();
+    daemon.run_as_server(move |cluster| cluster.password_stamp(&user)).await
 }
 
 /// Checks the password and returns the user name.
@@ -196,10 +250,14 @@ where
             }
             return Ok(User { name });
         }
+
+        if let Some((name, _)) = access.session(&parts.headers) {
+            access.examine_account(&name).await;
+        }
         let user = cookie(&parts.headers)
             .and_then(|secret| access.sessions().user(secret, Instant::now()));
         let Some(name) = user else {
-            let text = "not logged in, or the session has expired";
+            let text = "not logged in, or the session has ended";
             let problem = Problem::new(StatusCode::UNAUTHORIZED, text);
             return Err(problem.remedy("log in (POST /api/v1/session), or send an API token"));
         };
@@ -218,7 +276,7 @@ fn is_monitoring(method: &Method, path: &str) -> bool {
     matches!(*method, Method::GET | Method::HEAD) && PATHS.contains(&path)
 }
 
-/// Rejects a cross-site login form submission.
+/// Rejects a cross-site login or logout.
 pub(crate) fn check_csrf(method: &Method, headers: &HeaderMap) -> Result<(), Problem> {
     match origin(headers) {
         Origin::Foreign if !method.is_safe() => Err(forged()),
@@ -280,7 +338,7 @@ mod tests {
     #[tokio::test]
     async fn a_session_lasts_from_login_to_logout() {
         let access = Arc::new(Access::new(true, Path::new("/nonexistent")));
-        let secret = access.sessions().begin("ann", Instant::now()).unwrap();
+        let secret = access.sessions().begin("ann", None, Instant::now()).unwrap();
         let sent = access.cookie(&secret);
         assert!(sent.to_str().unwrap().ends_with("; HttpOnly; SameSite=Lax; Secure"));
         let ask = async |method: &str, more: &str| {

@@ -24,7 +24,7 @@ mod nodes;
 mod outcome;
 mod procedures;
 mod readiness;
-pub(crate) mod reboot;
+mod reboot;
 mod relations;
 mod resources;
 mod secrets;

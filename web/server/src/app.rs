@@ -6,9 +6,12 @@ use axum::extract::FromRef;
 
 use crate::access::Access;
 use crate::clusters::Clusters;
+use crate::consoles::Consoles;
 use crate::daemon::Daemon;
 use crate::drills::Drills;
 use crate::feed::Feeds;
+use crate::previews::Previews;
+use crate::replays::Replays;
 use crate::settings::{Settings, Tls};
 use crate::traces::Traces;
 
@@ -22,16 +25,27 @@ pub(crate) struct App {
     pub(crate) clusters: Clusters,
     pub(crate) drills: Drills,
     pub(crate) traces: Traces,
+    pub(crate) previews: Previews,
+    pub(crate) replays: Replays,
+    pub(crate) consoles: Consoles,
 }
 
 impl App {
     pub(crate) fn new(settings: &Settings, clusters: Clusters) -> App {
         let secure = settings.tls == Tls::On || settings.plain_text;
-        let access = Arc::new(Access::new(secure, &settings.state_dir));
         let daemon = Daemon::new();
-        let feeds = Feeds::new(daemon.clone());
-        let (drills, traces) = Default::default();
-        App { daemon, name: Arc::default(), access, feeds, clusters, drills, traces }
+        App {
+            name: Arc::default(),
+            access: Arc::new(Access::new(secure, &settings.state_dir)),
+            feeds: Feeds::new(daemon.clone()),
+            clusters,
+            drills: Drills::default(),
+            traces: Traces::default(),
+            previews: Previews::default(),
+            replays: Replays::default(),
+            consoles: Consoles::default(),
+            daemon,
+        }
     }
 }
 

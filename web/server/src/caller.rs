@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
-use admin_base::agents::Agent;
-use admin_base::rules::{Agents, Installed};
 use admin_ops::Cluster;
 use admin_ops::judge::faults::{resilience, targets};
+use admin_ops::judge::verify;
 use admin_ops::operate::command::Command;
 use admin_ops::recovery::{agent_state, undo};
 use admin_ops::shared::edit::{difference, no_such};
 use admin_ops::writing::disruption::DisruptionPolicy;
-use admin_ops::writing::preview::Changed;
+use admin_ops::writing::preview::{Changed, Previewed};
 use admin_ops::writing::transaction::Transaction;
 use axum::Json;
 use axum::extract::FromRequestParts;
@@ -24,6 +23,7 @@ use cib_xml::Doc;
 use crate::access::User;
 use crate::app::App;
 use crate::daemon::Daemon;
+use crate::previews::Previews;
 use crate::problem::Problem;
 use crate::record;
 
@@ -39,6 +39,7 @@ pub(crate) type ChangeResponse = Result<Written, Problem>;
 #[derive(Clone)]
 pub(crate) struct Caller {
     daemon: Daemon,
+    previews: Previews,
     pub(crate) name: String,
 }
 
@@ -52,7 +53,11 @@ impl FromRequestParts<App> for Caller {
 
 impl Caller {
     pub(crate) fn new(app: &App, user: impl Into<User>) -> Caller {
-        Caller { daemon: app.daemon.clone(), name: user.into().name }
+        Caller {
+            daemon: app.daemon.clone(),
+            previews: app.previews.clone(),
+            name: user.into().name,
+        }
     }
 
     /// Runs `work` with the user's permissions, and responds with its result.
@@ -80,17 +85,37 @@ impl Caller {
 pub(crate) struct Writer {
     pub(crate) caller: Caller,
     pub(crate) dry_run: bool,
-    /// The expected configuration version.
-    pub(crate) version: Option<String>,
+    pub(crate) condition: Condition,
+    /// The path of the request. A confirmation is valid only where it was offered.
+    pub(crate) path: String,
+}
+
+/// What a change depends on.
+#[derive(Clone)]
+pub(crate) enum Condition {
+    None,
+    /// The configuration still has this version.
+    Version(String),
+    /// The change has the effects of the preview with this confirmation.
+    Confirmed(String),
 }
 
 impl Writer {
-    /// Runs `work` in the transaction that the request asks for.
+    /// Runs `work` in the transaction that the request asks for. For a confirmation, a dry run precedes that.
     pub(crate) async fn run(
         self,
-        work: impl FnOnce(&mut Cluster, &Transaction) -> anyhow::Result<Changed> + Send + 'static,
+        mut work: impl FnMut(&mut Cluster, &Transaction) -> anyhow::Result<Changed> + Send + 'static,
     ) -> ChangeResponse {
-        let Writer { caller: Caller { daemon, name }, dry_run, version } = self;
+        let Writer { caller: Caller { daemon, previews, name }, dry_run, condition, path } = self;
+        let (version, seen) = match condition {
+            Condition::None => (None, None),
+            Condition::Version(version) => (Some(version), None),
+            Condition::Confirmed(confirmation) => {
+                let seen = previews.take(&name, &path, &confirmation)?;
+                (Some(seen.version.clone()), Some(seen))
+            }
+        };
+
         let is_restricted = daemon.scope(&name).await? == Scope::Part;
         let changed = daemon.run(&name, move |cluster| {
             let transaction = Transaction {
@@ -100,11 +125,19 @@ impl Writer {
                 exempts_status: true,
                 dry_run,
                 is_restricted,
-                agents: &Unprivileged,
+                surroundings: |cib| verify::on_this_host(cib, Vec::new()),
             };
-            work(cluster, &transaction)
+            match &seen {
+                Some(seen) => transaction.confirm(cluster, seen, &mut work),
+                None => work(cluster, &transaction),
+            }
         });
-        changed.await.map(Written)
+
+        let mut changed = changed.await?;
+        if dry_run {
+            changed.confirmation = Some(previews.offer(&name, &path, Previewed::of(&changed))?);
+        }
+        Ok(Written(changed))
     }
 
     /// Applies the change that `plan` derives from the current CIB.
@@ -190,26 +223,4 @@ impl IntoResponse for Written {
 pub(crate) fn etag(version: &str) -> [(HeaderName, HeaderValue); 1] {
     let value = HeaderValue::from_str(&format!("\"{version}\""));
     [(header::ETAG, value.unwrap_or(HeaderValue::from_static("")))]
-}
-
-/// Agent lookups available to the unprivileged server. Of the built-in agents, only `vip`, `container` and fence
-/// agents validate their parameters here: the others may need root, or files that this service cannot see.
-pub(crate) struct Unprivileged;
-
-impl Agents for Unprivileged {
-    fn metadata(&self, agent: &Agent) -> Option<String> {
-        Installed.metadata(agent)
-    }
-
-    fn validate(&self, agent: &Agent, params: &[(String, String)]) -> Result<(), String> {
-        if matches!(&*agent.name, "vip" | "container") || agent.class == "stonith" {
-            Installed.validate(agent, params)
-        } else {
-            Ok(())
-        }
-    }
-
-    fn similar(&self, agent: &Agent) -> Option<String> {
-        Installed.similar(agent)
-    }
 }

@@ -16,14 +16,20 @@ use crm_ipc::Client;
 use crm_service::expiry::{Expiry, Kind, OF_WEB_SERVER};
 
 use crate::access::Access;
+use crate::consoles::{self, Consoles, Own};
 
 /// A renewal or a revocation ends its problem within this time.
 const POLL: Duration = Duration::from_secs(5);
 /// Only the tokens that end first are published, because each one takes room in the CIB.
 const TOKENS_MAX: usize = 20;
 
-/// Uses a thread, because the daemon and the disk may hang.
-pub(crate) fn publish(certificate: Option<PathBuf>, access: Arc<Access>) -> std::io::Result<()> {
+/// Uses a thread, because the daemon and the disk may hang. The addresses of the consoles share its connection.
+pub(crate) fn publish(
+    certificate: Option<PathBuf>,
+    access: Arc<Access>,
+    consoles: Consoles,
+    own: Option<Own>,
+) -> std::io::Result<()> {
     let poll = move || {
         let mut connection = None;
         loop {
@@ -38,6 +44,11 @@ pub(crate) fn publish(certificate: Option<PathBuf>, access: Arc<Access>) -> std:
             match reconcile(connection.take(), &all) {
                 Ok(open) => connection = Some(open),
                 Err(error) => tracing::debug!("cannot publish the end dates: {error:#}"),
+            }
+            if let Some(cluster) = &mut connection
+                && let Err(error) = consoles.exchange(cluster, own)
+            {
+                tracing::debug!("cannot exchange the addresses of the consoles: {error:#}");
             }
             std::thread::sleep(POLL);
         }
@@ -74,7 +85,10 @@ fn updates(node: &str, all: &[Expiry], present: &BTreeMap<String, String>) -> Ve
 
     let mut updates = Vec::new();
     for name in present.keys() {
-        if name.strip_prefix(OF_WEB_SERVER).is_some_and(|id| !wanted.contains_key(id)) {
+        if name
+            .strip_prefix(OF_WEB_SERVER)
+            .is_some_and(|id| id != consoles::ID && !wanted.contains_key(id))
+        {
             updates.push(Update::new(node, name, Change::Delete));
         }
     }

@@ -22,6 +22,7 @@
 //!   visitors to the login form. Forms need no CSRF token, because the extractor rejects cross-site requests;
 //! - `State(app): State<App>`, whose `app.daemon.run(&user.name, |cluster| …)` runs the functions of
 //!   `admin_ops`, for example `admin_ops::state::status::of`. Changes go through [`caller::Writer`];
+//! - `pages::confirmation::Step` to preview a change, and to make it once after its confirmation;
 //! - `access::log_in` and `access::log_out` to start and end a session from a form.
 //!
 //! Scripts and style sheets must be separate files (`pages` serves them from memory), because the content
@@ -36,6 +37,7 @@ mod cached;
 mod caller;
 mod clusters;
 mod connections;
+mod consoles;
 mod daemon;
 mod drills;
 mod expiries;
@@ -45,10 +47,12 @@ mod health;
 mod log;
 mod metrics;
 mod pages;
+mod previews;
 mod problem;
 mod record;
 #[cfg(test)]
 mod recorded;
+mod replays;
 mod requests;
 mod router;
 mod settings;
@@ -182,7 +186,10 @@ fn serve(settings: settings::Settings) -> anyhow::Result<()> {
         let app = App::new(&settings, clusters);
         app.clusters.follow()?;
         let certificate = tls.as_ref().map(|files| files.certificate.clone());
-        expiries::publish(certificate, app.access.clone()).context("cannot start a thread")?;
+        let own = consoles::Own::of(address, tls.is_some());
+        expiries::publish(certificate, app.access.clone(), app.consoles.clone(), own)
+            .context("cannot start a thread")?;
+        tokio::spawn(app.access.clone().end_revoked_sessions());
         if let Some(collector) = collector {
             app.traces.send_to(collector)?;
         }

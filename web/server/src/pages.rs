@@ -7,15 +7,18 @@ mod action;
 mod applications;
 mod backup;
 mod clusters;
+mod confirmation;
 mod constraint;
 mod databases;
 mod drill;
+pub(crate) mod errors;
 mod event;
 mod forecast;
 mod form;
 mod frame;
 mod graph;
 mod health;
+mod heartbeat;
 mod history;
 mod incident;
 mod login;
@@ -26,8 +29,10 @@ mod overview;
 mod procedures;
 mod readiness;
 mod reboot;
+mod reload;
 mod resource;
 mod rights;
+mod service;
 mod severity;
 mod state;
 mod time;
@@ -37,6 +42,7 @@ mod volumes;
 
 use axum::Router;
 use axum::http::{HeaderName, HeaderValue, header};
+use axum::response::Redirect;
 use axum::routing::{get, post};
 
 use crate::app::App;
@@ -50,10 +56,13 @@ pub(crate) fn routes() -> Router<App> {
     Router::new()
         .route("/", get(overview::show))
         .route("/login", crate::api::login(login::log_in).get(login::show))
-        .route("/logout", post(login::log_out))
+        .route("/logout", post(login::log_out).get(async || Redirect::to("/")))
+        .route(heartbeat::PATH, get(heartbeat::beat))
+        .route("/actions/{confirmation}", get(confirmation::await_result))
         .route("/new-resource", get(form::new).post(form::create))
         .route("/resources/{id}/edit", get(form::edit).post(form::update))
         .route("/resources/{id}/delete", get(action::delete).post(action::delete))
+        .route("/resources/{id}/reload", get(reload::act).post(reload::act))
         .route("/nodes/{name}", get(node::show))
         .route("/nodes/{name}/change", get(action::node).post(action::node))
         .route("/resources/{id}", get(resource::show))
@@ -62,7 +71,7 @@ pub(crate) fn routes() -> Router<App> {
         .route("/applications/{name}", get(applications::show))
         .route(
             "/applications/{name}/rollback",
-            get(applications::preview_rollback).post(applications::begin_rollback),
+            get(applications::roll_back).post(applications::roll_back),
         )
         .route("/graph", get(graph::show))
         .route("/constraints/new", get(new_constraint::show))
@@ -76,7 +85,7 @@ pub(crate) fn routes() -> Router<App> {
         )
         .route(
             "/databases/{id}/switchover",
-            get(databases::preview_switchover).post(databases::switch_over),
+            get(databases::switch_over).post(databases::switch_over),
         )
         .route("/readiness", get(readiness::show).post(readiness::check))
         .route("/readiness/drill", get(drill::show))
@@ -85,7 +94,7 @@ pub(crate) fn routes() -> Router<App> {
         .route("/clusters", get(clusters::show))
         .route("/updates", get(procedures::show))
         .route("/updates/new", get(updates::form).post(updates::submit))
-        .route("/updates/{id}/change", post(updates::act))
+        .route("/updates/{id}/change", post(updates::act).get(async || Redirect::to("/procedures")))
         .route("/history", get(history::show))
         .route("/incidents/{id}", get(incident::show))
         .route("/resources/{id}/logs", get(logs::show))
@@ -93,13 +102,15 @@ pub(crate) fn routes() -> Router<App> {
         .route("/history/{id}/undo", get(action::undo).post(action::undo))
         .route("/backup", get(backup::show).post(backup::restore))
         .route("/procedures", get(procedures::show).post(procedures::act))
-        .route("/reboot", get(reboot::preview).post(reboot::act))
+        .route("/reboot", get(reboot::begin).post(reboot::begin))
+        .route("/reboot/change", post(reboot::act).get(async || Redirect::to("/procedures")))
         .route(
             "/static/backup.js",
             get(async || file("text/javascript", include_str!("../static/backup.js"))),
         )
         .route("/static/console.css", get(async move || style))
         .route("/static/console.js", get(async move || script))
+        .fallback(errors::not_found)
 }
 
 /// A file that is served from memory.

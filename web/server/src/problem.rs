@@ -7,6 +7,7 @@ use admin_ops::shared::error::full_text;
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use crm_api::exit;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -22,12 +23,34 @@ pub(crate) struct Problem {
     /// The remedy, unless the detail includes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) remedy: Option<String>,
+    /// What the status alone does not tell the console.
+    #[serde(skip)]
+    pub(crate) cause: Option<Cause>,
+}
+
+/// Why this node cannot serve a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    NoQuorum,
+    NoDaemon,
+}
+
+impl Cause {
+    fn of(error: &anyhow::Error) -> Option<Cause> {
+        match error.downcast_ref::<crm_ipc::Error>()? {
+            crm_ipc::Error::Failed { code: exit::QUORUM, .. } => Some(Cause::NoQuorum),
+            crm_ipc::Error::Failed { .. }
+            | crm_ipc::Error::Protocol(_)
+            | crm_ipc::Error::Release(_) => None,
+            _ => Some(Cause::NoDaemon),
+        }
+    }
 }
 
 impl Problem {
     pub(crate) fn new(status: StatusCode, detail: impl Into<String>) -> Problem {
         let title = status.canonical_reason().unwrap_or("Error").to_owned();
-        Problem { status: status.as_u16(), title, detail: detail.into(), remedy: None }
+        Problem { status: status.as_u16(), title, detail: detail.into(), remedy: None, cause: None }
     }
 
     pub(crate) fn remedy(self, remedy: impl Into<String>) -> Problem {
@@ -55,6 +78,9 @@ impl IntoResponse for Problem {
         if self.code() == StatusCode::UNAUTHORIZED {
             headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
+
+        // The console turns it into a page.
+        response.extensions_mut().insert(self);
         response
     }
 }
@@ -64,7 +90,10 @@ impl From<anyhow::Error> for Problem {
         if let Some(problem) = error.downcast_ref::<Problem>() {
             return problem.clone();
         }
-        let problem = |status| Problem::new(status, full_text(&error));
+        let problem = |status| Problem {
+            cause: Cause::of(&error),
+            ..Problem::new(status, full_text(&error))
+        };
         match ErrorKind::of(&error) {
             None | Some(ErrorKind::Usage | ErrorKind::Invalid) => {
                 problem(StatusCode::UNPROCESSABLE_ENTITY)
@@ -90,8 +119,6 @@ impl std::error::Error for Problem {}
 
 #[cfg(test)]
 mod tests {
-    use crm_api::exit;
-
     use super::*;
 
     #[test]

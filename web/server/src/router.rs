@@ -5,12 +5,13 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request};
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
-use axum::middleware::{Next, from_fn};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
+use axum::routing::any;
 
 use crate::app::App;
 use crate::problem::Problem;
-use crate::{api, health, metrics, pages};
+use crate::{api, health, metrics, pages, replays};
 
 /// Maximum request body size.
 const BODY_BYTES: usize = 4 << 20;
@@ -33,14 +34,22 @@ const HEADERS: [(HeaderName, &str); 6] = [
 
 /// Builds the router with all routes.
 pub(crate) fn of(app: App, open_metrics: bool) -> Router {
-    Router::new()
-        .merge(pages::routes())
+    let api = Router::new()
         .merge(health::routes(&app))
         .merge(metrics::routes(&app, open_metrics))
         .nest("/api/v1", api::routes())
-        .fallback(not_found)
+        .route("/api/{*rest}", any(not_found))
+        .layer(from_fn_with_state(app.clone(), replays::once))
+        .layer(from_fn(limit_time));
+    let console = pages::routes()
+        .layer(from_fn_with_state(app.clone(), replays::once))
+        .layer(from_fn(limit_time))
+        .layer(from_fn_with_state(app.clone(), pages::errors::present));
+
+    console
+        .merge(api)
         .layer(DefaultBodyLimit::max(BODY_BYTES))
-        .layer(from_fn(guard))
+        .layer(from_fn(add_headers))
         .with_state(app)
 }
 
@@ -49,14 +58,18 @@ async fn not_found(request: Request) -> Problem {
     Problem::new(StatusCode::NOT_FOUND, text).remedy("see /api/v1/openapi.json")
 }
 
-/// Applies the timeout and adds security headers. A handler may override them.
-async fn guard(request: Request, next: Next) -> Response {
+async fn limit_time(request: Request, next: Next) -> Response {
     let response = tokio::time::timeout(REQUEST_TIME, next.run(request)).await;
-    let mut response = response.unwrap_or_else(|_| {
+    response.unwrap_or_else(|_| {
         let text = format!("the request timed out after {} s", REQUEST_TIME.as_secs());
         let problem = Problem::new(StatusCode::GATEWAY_TIMEOUT, text);
         problem.remedy("the request may still complete; check the status").into_response()
-    });
+    })
+}
+
+/// Adds security headers. A handler may override them.
+async fn add_headers(request: Request, next: Next) -> Response {
+    let mut response = next.run(request).await;
     for (name, value) in HEADERS {
         response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use admin_ops::operate::command::{Command, NodeAction};
 use admin_ops::state::status;
-use admin_ops::writing::transaction;
+use admin_ops::writing::preview::Previewed;
 use admin_ops::{Cluster, ErrorKind, now_ms, time};
 use cib_store::{Context, Operation, Requester, Version};
 use cib_xml::{Doc, Style};
@@ -163,6 +163,7 @@ impl Daemon {
                 Request::Info => Response::Info(Box::new(info())),
                 Request::CheckLogin { login, .. } => Response::User(login.user),
                 Request::ActFor { .. } => Response::Done,
+                Request::PasswordStamp { user } => Response::PasswordStamp(user),
                 Request::FailoverChecks => Response::FailoverChecks([].into()),
                 Request::Membership
                 | Request::FencingHistory
@@ -270,9 +271,13 @@ impl Server {
 
     /// Returns the status and the whole response.
     fn post(&self, path: &str, content_type: &str, body: &str) -> (u16, String) {
+        self.ask("POST", path, content_type, body)
+    }
+
+    fn ask(&self, method: &str, path: &str, content_type: &str, body: &str) -> (u16, String) {
         let mut stream = TcpStream::connect(&self.address).unwrap();
         let request = format!(
-            "POST {path} HTTP/1.0\r\ncookie: {}\r\nsec-fetch-site: same-origin\r\ncontent-type: {content_type}\r\n\
+            "{method} {path} HTTP/1.0\r\ncookie: {}\r\nsec-fetch-site: same-origin\r\ncontent-type: {content_type}\r\n\
              content-length: {}\r\n\r\n{body}",
             self.cookie,
             body.len()
@@ -291,14 +296,8 @@ impl Drop for Server {
     }
 }
 
-/// Puts a node into standby. `version` is the one that the user has seen.
-fn standby(
-    front_end: FrontEnd,
-    daemon: &Daemon,
-    server: Option<&Server>,
-    node: &str,
-    version: &str,
-) -> Outcome {
+/// Puts a node into standby. No write is applied before all concurrent ones are sent, so their previews are of one CIB.
+fn standby(front_end: FrontEnd, daemon: &Daemon, server: Option<&Server>, node: &str) -> Outcome {
     let response = match front_end {
         FrontEnd::Verbs => {
             let mut systole = daemon.program(&Path::new(WEB).with_file_name("systole"));
@@ -313,7 +312,10 @@ fn standby(
         FrontEnd::TerminalUi => {
             let mut cluster = Cluster::over(crm_ipc::Client::connect_to(&daemon.socket()).unwrap());
             let command = Command::Node(node.to_owned(), NodeAction::Standby);
-            let Err(error) = command.confirm(&mut cluster, version) else {
+            let preview = command.preview(&mut cluster);
+            let Err(error) =
+                preview.and_then(|seen| command.confirm(&mut cluster, &Previewed::of(&seen)))
+            else {
                 return Outcome::Applied;
             };
             return match ErrorKind::of(&error) {
@@ -327,15 +329,27 @@ fn standby(
             server.unwrap().post(&path, "application/json", r#"{"action": "standby"}"#)
         }
         FrontEnd::Console => {
-            let (path, form) =
-                (format!("/nodes/{node}/change?action=standby"), format!("version={version}"));
-            server.unwrap().post(&path, "application/x-www-form-urlencoded", &form)
+            let (path, kind) = (
+                format!("/nodes/{node}/change?action=standby"),
+                "application/x-www-form-urlencoded",
+            );
+            let preview = server.unwrap().ask("GET", &path, kind, "");
+            match preview
+                .1
+                .split_once("name=\"confirmation\" value=\"")
+                .and_then(|(_, rest)| rest.split_once('"'))
+            {
+                Some((confirmation, _)) => {
+                    server.unwrap().post(&path, kind, &format!("confirmation={confirmation}"))
+                }
+                None => preview,
+            }
         }
     };
     match response {
+        (200, text) if text.contains("has changed since the preview") => Outcome::Refused,
         (200, _) => Outcome::Applied,
         (303, text) if text.contains("?done=") => Outcome::Applied,
-        (303, text) if text.contains("outdated=true") => Outcome::Refused,
         (409, _) => Outcome::Refused,
         (503, text) if text.contains("changing too quickly") => Outcome::Contended,
         (_, text) => panic!("{text}"),
@@ -346,13 +360,12 @@ fn check(front_end: FrontEnd, case: &Case) {
     let daemon = Daemon::start(case);
     let is_web = matches!(front_end, FrontEnd::Api | FrontEnd::Console);
     let server = is_web.then(|| Server::start(&daemon));
-    let version = transaction::version(&cib(case.guard));
     let nodes = &NODES[..case.expected.len()];
     let mut outcomes: Vec<Outcome> = thread::scope(|scope| {
-        let (daemon, server, version) = (&*daemon, server.as_ref(), &*version);
+        let (daemon, server) = (&*daemon, server.as_ref());
         let change = |node: &&'static str| {
             let node = *node;
-            scope.spawn(move || standby(front_end, daemon, server, node, version))
+            scope.spawn(move || standby(front_end, daemon, server, node))
         };
         let changes: Vec<_> = nodes.iter().map(change).collect();
         changes.into_iter().map(|change| change.join().unwrap()).collect()

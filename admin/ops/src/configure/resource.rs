@@ -210,12 +210,28 @@ pub fn put(cib: &Doc, new: &Doc, place: Place<'_>) -> anyhow::Result<Operation> 
         Place::Group(_) | Place::Bundle(_) if find(cib, id).is_ok() => {
             bail!("resource '{id}' already exists");
         }
-        Place::Group(group) => Ok(merge("resources", &wrap_in("group", group, new))),
+        Place::Group(group) => {
+            ensure_may_be_group(cib, group, &[id])?;
+            Ok(merge("resources", &wrap_in("group", group, new)))
+        }
         Place::Bundle(bundle) => {
             ensure_bundle_accepts_resource(cib, bundle)?;
             Ok(merge("resources", &wrap_in("bundle", bundle, new)))
         }
     }
+}
+
+/// Requires that `group` names a group, or nothing yet.
+fn ensure_may_be_group(cib: &Doc, group: &str, members: &[impl AsRef<str>]) -> anyhow::Result<()> {
+    if members.iter().any(|member| member.as_ref() == group) {
+        bail!(
+            "a resource and its group cannot both be named '{group}': choose another name for one of them"
+        );
+    }
+    if find(cib, group).is_ok_and(|found| found.name() != "group") {
+        bail!("{group} is not a group: choose another name for the group");
+    }
+    Ok(())
 }
 
 /// Requires a bundle that has no resource yet, and whose containers the cluster can connect to.
@@ -358,6 +374,8 @@ pub fn is_promotable(resource: Node<'_>) -> bool {
 /// # Errors
 /// If a resource does not exist or is not a primitive.
 pub fn group(cib: &Doc, group: &str, ids: &[String]) -> anyhow::Result<Operation> {
+    ensure_may_be_group(cib, group, ids)?;
+
     let mut doc = edit::element("group", &[("id", group)]);
     let root = doc.root_id();
     for id in ids {
@@ -517,14 +535,16 @@ pub fn put_beside(
     Ok(edit::difference(cib, &after))
 }
 
-/// Builds the operation that removes the `move` and `ban` constraints.
+/// Builds the operation that removes the `move` and `ban` constraints. In a group, those of all its parts.
 ///
 /// # Errors
 /// If there are none.
 pub fn clear(cib: &Doc, id: &str) -> anyhow::Result<Operation> {
+    let parts = placement::moving_together(cib, id).into_iter();
+    let tests = Vec::from_iter(parts.map(|part| format!("@rsc={}", quoted(part))));
     let xpath = format!(
-        "/cib/configuration/constraints/rsc_location[@rsc={}][starts-with(@id,'cli-')]",
-        quoted(id)
+        "/cib/configuration/constraints/rsc_location[{}][starts-with(@id,'cli-')]",
+        tests.join(" or ")
     );
     let what =
         format!("constraint created by 'move' or 'ban' for {id}; see 'systole constraint list'");

@@ -15,15 +15,16 @@ use crm_api::{Info, Request};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
+use crate::Cluster;
 use crate::configure::resource::placement::{self, Scope};
 use crate::configure::resource::{self, find, set_meta, set_target_role};
 use crate::fence::fence_preview;
 use crate::shared::edit::NOTHING;
 use crate::state::{node, status};
 use crate::writing::disruption::{self, DisruptionPolicy};
-use crate::writing::preview::Changed;
+use crate::writing::effects;
+use crate::writing::preview::{Changed, Previewed, after};
 use crate::writing::transaction::{Transaction, version};
-use crate::{Cluster, ErrorKind};
 
 /// Timeout per fencing attempt, in milliseconds.
 const FENCE_MS: u64 = 50_000;
@@ -194,8 +195,16 @@ impl Command {
         })
     }
 
+    /// Whether a command with this preview would do anything.
+    pub fn has_work(&self, preview: &Changed) -> bool {
+        match self {
+            Command::Resource(_, ResourceAction::Restart) => preview.effects != Some(Vec::new()),
+            _ => !self.is_edit() || !preview.changes.is_empty(),
+        }
+    }
+
     /// Whether this is a cleanup, which acts without changing the configuration.
-    pub fn is_cleanup(&self) -> bool {
+    fn is_cleanup(&self) -> bool {
         matches!(
             self,
             Command::Resource(_, ResourceAction::CleanUp { .. }) | Command::CleanUpNode(_)
@@ -264,6 +273,9 @@ impl Command {
                 resource::restart(cluster, id, timeout, transaction.policy)?;
                 let version = version(&transaction.read_any_version(cluster)?);
                 Ok(Changed { applied: true, version, ..Changed::default() })
+            }
+            Command::Resource(id, ResourceAction::Restart) => {
+                preview_restart(cluster, transaction, id)
             }
             Command::Resource(id, ResourceAction::CleanUp { node }) => {
                 clean_up(cluster, transaction, Some(id), node.as_ref())
@@ -337,31 +349,42 @@ impl Command {
     pub fn preview(&self, cluster: &mut Cluster) -> anyhow::Result<Changed> {
         let transaction = Transaction { dry_run: true, ..Transaction::new(DisruptionPolicy::NOW) };
         let preview = self.execute(cluster, &transaction, STOP_TIMEOUT)?;
-        if self.is_cleanup() {
-            // The note already includes the warning.
-            return Ok(Changed { warnings: Vec::new(), ..preview });
-        }
-        ensure!(!preview.changes.is_empty(), "already in that state: nothing to do");
+        ensure!(self.has_work(&preview), "already in that state: nothing to do");
         Ok(preview)
     }
 
-    /// Executes the command, unless the configuration has changed since the preview of this version.
+    /// Executes the command, if it would still do what the user has `seen`.
     ///
     /// # Errors
-    /// As [`Command::execute`].
-    pub fn confirm(&self, cluster: &mut Cluster, version: &str) -> anyhow::Result<()> {
-        let version = Some(version.to_owned());
-        let transaction = Transaction { version, ..Transaction::new(DisruptionPolicy::NOW) };
-        match self.execute(cluster, &transaction, STOP_TIMEOUT) {
-            Err(error) if ErrorKind::of(&error) == Some(ErrorKind::Outdated) => {
-                Err(ErrorKind::Outdated.error(
-                    "nothing was done: the configuration has changed since the preview; review the effects \
-                     again",
-                ))
-            }
-            result => result.map(drop),
-        }
+    /// As [`Transaction::confirm`] and [`Command::execute`].
+    pub fn confirm(&self, cluster: &mut Cluster, seen: &Previewed) -> anyhow::Result<()> {
+        let work = &mut |cluster: &mut Cluster, transaction: &Transaction| {
+            self.execute(cluster, transaction, STOP_TIMEOUT)
+        };
+        Transaction::new(DisruptionPolicy::NOW).confirm(cluster, seen, work).map(drop)
     }
+}
+
+/// The checks and the effects are those of a stop. Its `target-role` does not stay, so the preview does not name it.
+fn preview_restart(
+    cluster: &mut Cluster,
+    transaction: &Transaction,
+    id: &str,
+) -> anyhow::Result<Changed> {
+    let mut stopping = None;
+    let mut preview = transaction.apply(cluster, &mut |_, cib| {
+        let stop = set_target_role(cib, id, Some(Role::Stopped))?;
+        stopping = after(cib, &stop).ok();
+        Ok(stop)
+    })?;
+
+    if let (Some(lines), Some(stopping)) = (&mut preview.effects, stopping)
+        && !lines.is_empty()
+    {
+        *lines =
+            effects::without_reasons(&stopping).into_iter().map(|effect| effect.line).collect();
+    }
+    Ok(Changed { changes: Vec::new(), ..preview })
 }
 
 fn clean_up(
@@ -371,7 +394,6 @@ fn clean_up(
     node: Option<&String>,
 ) -> anyhow::Result<Changed> {
     let (cib, applied) = (transaction.read(cluster)?, !transaction.dry_run);
-    let mut warnings = Vec::new();
     if applied {
         if id.is_some() {
             disruption::await_probes(
@@ -383,9 +405,8 @@ fn clean_up(
         resource::clean_up(cluster, id, node.cloned())?;
     } else {
         resource::tracked_names(&cib, id)?;
-        warnings.push("subsequent actions depend on the probe results".to_owned());
     }
-    Ok(Changed { applied, warnings, version: version(&cib), ..Changed::default() })
+    Ok(Changed { applied, version: version(&cib), ..Changed::default() })
 }
 
 /// Fences a node or, with `i_have_checked`, confirms that it is down.

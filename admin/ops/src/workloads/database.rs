@@ -19,7 +19,6 @@ mod restore;
 mod settings;
 mod shadows;
 mod status;
-mod trial;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

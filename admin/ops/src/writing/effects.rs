@@ -9,7 +9,7 @@ use cib_model::{Role, base_name};
 use cib_xml::{Doc, Node};
 use crm_health::preview::{completed, plan};
 use crm_procedures::edit;
-use crm_scheduler::{Change, explain};
+use crm_scheduler::{Change, Plan, explain};
 
 use crate::writing::deletion;
 
@@ -40,9 +40,15 @@ impl Effect {
 /// What the cluster would do for the CIB `after`: its first plan, and the further interruptions that can follow.
 pub fn of(after: &Doc) -> Vec<Effect> {
     let first = plan(after, Date::now().time());
-    let lines = explain::effects(&first);
-    let effect = |(change, line): (&Change, String)| Effect { change: change.clone(), line };
-    let mut effects = Vec::from_iter(first.summary().iter().zip(lines).map(effect));
+    let mut effects = announced(&first);
+
+    // New parameters clear the failures of a resource, and only the plan after that starts it.
+    if let Some(cleared) = without_cleared_failures(after, &first) {
+        let key = |effect: &Effect| (effect.place(), effect.change.what.clone());
+        let known = BTreeSet::from_iter(effects.iter().map(key));
+        let second = announced(&plan(&cleared, Date::now().time()));
+        effects.extend(second.into_iter().filter(|effect| !known.contains(&key(effect))));
+    }
 
     // If nothing that runs is disturbed, later plans see the same placements, and would only cost time.
     if effects.iter().any(Effect::disturbs) {
@@ -53,25 +59,70 @@ pub fn of(after: &Doc) -> Vec<Effect> {
     effects
 }
 
+fn announced(plan: &Plan) -> Vec<Effect> {
+    let effect = |(change, line): (&Change, String)| Effect { change: change.clone(), line };
+    plan.summary().iter().zip(explain::effects(plan)).map(effect).collect()
+}
+
+/// The CIB once the failures are gone that `plan` clears; `None` if it clears none.
+fn without_cleared_failures(cib: &Doc, plan: &Plan) -> Option<Doc> {
+    let mut records = BTreeSet::new();
+    for action in plan.transition.synapses.iter().map(|synapse| &synapse.action) {
+        if &*action.operation == "clear_failcount"
+            && let (Some(resource), Some(node)) = (&action.resource, action.on_node.as_deref())
+        {
+            let states = cib.root().child("status")?.children_named("node_state");
+            let own = states.filter(|state| state.attr("uname") == Some(node));
+            let is_meant = |element: &Node<'_>| is_record_of_failure(*element, &resource.id);
+            records.extend(own.flat_map(Node::descendants).filter(is_meant).map(Node::id));
+        }
+    }
+    if records.is_empty() {
+        return None;
+    }
+
+    let mut cleared = cib.clone();
+    for record in records {
+        cleared.detach(record);
+    }
+    Some(cleared)
+}
+
+fn is_record_of_failure(element: Node<'_>, resource: &str) -> bool {
+    if element.name() == "lrm_rsc_op" {
+        return element.attr("id").and_then(|id| id.strip_suffix("_last_failure_0"))
+            == Some(resource);
+    }
+
+    // A fail count is named `fail-count-RESOURCE#OPERATION_INTERVAL`.
+    let name = element.attr("name").unwrap_or_default();
+    let rest = name.strip_prefix("fail-count-").or(name.strip_prefix("last-failure-"));
+    rest.and_then(|rest| rest.split('#').next()) == Some(resource)
+}
+
 /// As [`of`], and before those the stops that precede a deletion. They also interrupt what depends on the deleted
 /// resources, and know the roles of instances that the CIB `after` no longer describes.
 pub fn of_change(before: &Doc, after: &Doc) -> Vec<Effect> {
     let Some(stopping) = deletion::while_stopping(before, after) else { return of(after) };
 
-    let mut effects = Vec::new();
-    for change in
-        plan(&stopping, Date::now().time()).summary().iter().filter(|one| one.interrupts())
-    {
-        // The reason would be the means by which they are stopped.
-        let text = change.text.split(" due to ").next().unwrap_or_default().to_owned();
-        effects.push(Effect::new("", &Change { text, ..change.clone() }));
-    }
+    let mut effects = without_reasons(&stopping);
+    effects.retain(|effect| effect.change.interrupts());
 
     let is_stop = |effect: &&Effect| effect.change.what == "Stop";
     let stopped = BTreeSet::from_iter(effects.iter().filter(is_stop).map(Effect::place));
     effects.extend(
         of(after).into_iter().filter(|one| !is_stop(&one) || !stopped.contains(&one.place())),
     );
+    effects
+}
+
+/// The first plan for a CIB that only serves to stop resources. A reason would be the means by which they are stopped.
+pub(crate) fn without_reasons(stopping: &Doc) -> Vec<Effect> {
+    let mut effects = Vec::new();
+    for change in plan(stopping, Date::now().time()).summary().iter() {
+        let text = change.text.split(" due to ").next().unwrap_or_default().to_owned();
+        effects.push(Effect::new("", &Change { text, ..change.clone() }));
+    }
     effects
 }
 

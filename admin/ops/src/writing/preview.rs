@@ -1,9 +1,9 @@
 //! Previews a configuration change without sending it: the differences, the warnings that it adds, and the actions that
 //! the scheduler would plan for the result.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
+
 use admin_base::dates::Date;
-use admin_base::rules::{Agents, Review};
-use anyhow::bail;
 use cib_store::Version;
 use cib_xml::Doc;
 use crm_readiness::Verdict;
@@ -14,17 +14,6 @@ use crate::Cluster;
 pub use crate::shared::edit::after;
 use crate::syntax::diff::between;
 use crate::writing::effects;
-
-/// The predicted effects of a change.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Preview {
-    /// Configuration changes, one per line; empty if there are none.
-    pub changes: Vec<String>,
-    /// The resulting cluster actions.
-    pub effects: Vec<String>,
-    /// Non-fatal problems that the change introduces.
-    pub warnings: Vec<String>,
-}
 
 /// The result of a change or dry run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
@@ -42,32 +31,37 @@ pub struct Changed {
     pub left_alone: Vec<String>,
     /// The resulting configuration version, for `If-Match`.
     pub version: String,
+    /// After a dry run: a value for `If-Match` with which this change is made once, and only with these effects.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub confirmation: Option<String>,
 }
 
-/// Previews the change from `before` to `after`.
-///
-/// # Errors
-/// If `after` is invalid, or part of it would fail or have no effect.
-pub fn preview(before: &Doc, after: &Doc, agents: &dyn Agents) -> anyhow::Result<Preview> {
-    let changes = differences(before, after);
-    if changes.is_empty() {
-        return Ok(Preview::default());
+/// What a user has seen in a preview, in a fixed size. It is meaningful only within one process.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Previewed {
+    pub version: String,
+    digest: u64,
+    /// Only their number counts, because their words may name a time or a scratch directory.
+    warnings: usize,
+}
+
+impl Previewed {
+    pub fn of(preview: &Changed) -> Previewed {
+        let mut hasher = DefaultHasher::new();
+        (&preview.changes, &preview.effects, &preview.left_alone).hash(&mut hasher);
+        Previewed {
+            version: preview.version.clone(),
+            digest: hasher.finish(),
+            warnings: preview.warnings.len(),
+        }
     }
 
-    let problems = schema_problems(after);
-    if !problems.is_empty() {
-        bail!("nothing was changed: {}", problems.join("; "));
+    /// Whether the preview `now` holds no surprise for this user.
+    pub(crate) fn covers(&self, now: &Changed) -> bool {
+        let now = Previewed::of(now);
+        self.digest == now.digest && self.warnings >= now.warnings
     }
-
-    let review = Review::of(before, after, agents);
-    if let Some(reasons) = review.refusal("; ") {
-        bail!("nothing was changed: {reasons}");
-    }
-    Ok(Preview {
-        changes,
-        effects: effects_of_change(before, after),
-        warnings: review.warning_texts(),
-    })
 }
 
 /// The differences between two CIBs, one per line. Their versions are not compared.

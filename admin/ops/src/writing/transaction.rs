@@ -6,7 +6,8 @@
 //! for a change that stops a server of a replicated service. Other writes are unconditional, so that they succeed
 //! however often the status changes.
 
-use admin_base::rules::{Agents, Installed, Review};
+use admin_base::rules::{Change, Installed, Review, Surroundings, Writer};
+use anyhow::bail;
 use cib_store::{Operation, StoreError, Version};
 use cib_xml::Doc;
 
@@ -14,7 +15,7 @@ use crate::shared::edit::{self, refused};
 use crate::writing::deletion::{self, Stops};
 use crate::writing::disruption::{self, DisruptionPolicy, Waiter, back_off};
 use crate::writing::needs::{self, Authority};
-use crate::writing::preview::{self, Changed, after};
+use crate::writing::preview::{self, Changed, Previewed, after};
 use crate::writing::trial;
 use crate::{Cluster, ErrorKind};
 
@@ -35,8 +36,8 @@ pub struct Transaction {
     /// Whether ACLs apply to the user whom this process impersonates. A partial CIB yields no plan, so effects
     /// are unknown, and the daemon looks for disruptions.
     pub is_restricted: bool,
-    /// Validates the parameters of changed resources.
-    pub agents: &'static dyn Agents,
+    /// What the rules know besides the CIB.
+    pub surroundings: fn(&Doc) -> Surroundings,
 }
 
 /// The version of a configuration, as users see it.
@@ -70,8 +71,26 @@ impl Transaction {
             exempts_status: false,
             dry_run: false,
             is_restricted: false,
-            agents: &Installed,
+            surroundings: |_| Surroundings::default(),
         }
+    }
+
+    /// Runs `work` as a dry run, and then as this transaction, if it would still do what the user has `seen`.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Outdated`] if the configuration or the effects have changed, and any error from `work`.
+    pub fn confirm(
+        &self,
+        cluster: &mut Cluster,
+        seen: &Previewed,
+        work: &mut dyn FnMut(&mut Cluster, &Transaction) -> anyhow::Result<Changed>,
+    ) -> anyhow::Result<Changed> {
+        let version = Some(seen.version.clone());
+        let now = work(cluster, &Transaction { version: version.clone(), dry_run: true, ..*self })?;
+        if !seen.covers(&now) {
+            return Err(ErrorKind::Outdated.error("the effects have changed since the preview"));
+        }
+        work(cluster, &Transaction { version, ..*self })
     }
 
     /// Reads the CIB.
@@ -260,22 +279,40 @@ impl Transaction {
             Err(error) => return Err(refused(error)),
         };
 
-        let mut changed = Changed::default();
-        if self.is_restricted {
-            // A partial CIB may be invalid; the daemon validates the whole one.
-            changed.changes = preview::differences(before, &after);
-        } else {
-            let preview = preview::preview(before, &after, self.agents)?;
-            changed.changes = preview.changes;
-            changed.effects = Some(preview.effects);
-            changed.warnings = preview.warnings;
-            changed.warnings.extend(self.check_needs(before, &after)?);
+        let mut changed =
+            Changed { changes: preview::differences(before, &after), ..Changed::default() };
+        if !changed.changes.is_empty() {
+            changed.warnings = self.validate(before, &after)?;
+        }
+        if !self.is_restricted {
+            let is_idle = changed.changes.is_empty();
+            changed.effects =
+                Some(if is_idle { Vec::new() } else { preview::effects_of_change(before, &after) });
             changed.warnings.extend(deletion::warning(before, &after));
         }
 
         changed.applied = !self.dry_run && !changed.changes.is_empty();
         changed.version = version(if changed.applied { &after } else { before });
         Ok(changed)
+    }
+
+    /// Applies the rules that the command line applies, and returns their warnings.
+    fn validate(&self, before: &Doc, after: &Doc) -> anyhow::Result<Vec<String>> {
+        // A partial CIB may be invalid; the daemon validates the whole one.
+        let problems =
+            if self.is_restricted { Vec::new() } else { preview::schema_problems(after) };
+        if !problems.is_empty() {
+            bail!("nothing was changed: {}", problems.join("; "));
+        }
+
+        let surroundings = &(self.surroundings)(before);
+        let review =
+            Change { before, after, writer: Writer::Native, agents: &Installed, surroundings }
+                .review();
+        if let Some(reasons) = review.refusal("; ") {
+            bail!("nothing was changed: {reasons}");
+        }
+        Ok([review.warning_texts(), self.check_needs(before, after)?].concat())
     }
 
     /// Refuses a change to which the nodes object, and returns their warnings. A forced one does not wait for them.

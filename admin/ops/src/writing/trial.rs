@@ -6,6 +6,7 @@
 
 mod databases;
 pub mod probes;
+pub(crate) mod settings;
 mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};

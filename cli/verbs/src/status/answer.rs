@@ -2,9 +2,9 @@
 
 use admin_ops::operate::command::Command;
 use admin_ops::records::{incident, logs};
-use admin_ops::writing::preview::Changed;
+use admin_ops::writing::preview::{Changed, Previewed};
 use admin_ops::writing::procedure;
-use admin_ops::{Cluster, time};
+use admin_ops::{Cluster, ErrorKind, time};
 
 use crate::explain;
 
@@ -18,8 +18,8 @@ pub(super) enum UiRequest {
     Procedures,
     /// Preview an action.
     Predict(Command),
-    /// Execute an action whose preview the user has confirmed, for this version of the configuration.
-    Execute(Command, String),
+    /// Execute an action whose preview the user has confirmed.
+    Execute(Command, Previewed),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +28,8 @@ pub(super) enum UiResponse {
     Text(String),
     /// The preview of an action.
     Effects(Command, Changed),
+    /// The new preview of a confirmed action, which was not executed.
+    Outdated(Command, Changed),
     /// The action was executed.
     Done,
 }
@@ -63,11 +65,10 @@ pub(super) fn answer(question: &UiRequest, cluster: &mut Cluster) -> anyhow::Res
         }
         UiRequest::Incidents => {
             let all = incident::list(cluster)?;
-            Ok(newest_first(
-                all.iter().map(|one| {
-                    format!("{} ({}) {}", time(one.at_ms), one.state.name(), one.summary)
-                }),
-            ))
+            Ok(newest_first(all.iter().map(|one| {
+                let mark = crate::incident::drill_mark(one);
+                format!("{} ({}){mark} {}", time(one.at_ms), one.state.name(), one.summary)
+            })))
         }
         UiRequest::Procedures => {
             Ok(newest_first(procedure::list(cluster)?.into_iter().map(|one| one.text)))
@@ -75,8 +76,11 @@ pub(super) fn answer(question: &UiRequest, cluster: &mut Cluster) -> anyhow::Res
         UiRequest::Predict(command) => {
             command.preview(cluster).map(|preview| UiResponse::Effects(command.clone(), preview))
         }
-        UiRequest::Execute(command, seen) => {
-            command.confirm(cluster, seen).map(|()| UiResponse::Done)
-        }
+        UiRequest::Execute(command, seen) => match command.confirm(cluster, seen) {
+            Err(error) if ErrorKind::of(&error) == Some(ErrorKind::Outdated) => {
+                Ok(UiResponse::Outdated(command.clone(), command.preview(cluster)?))
+            }
+            result => result.map(|()| UiResponse::Done),
+        },
     }
 }

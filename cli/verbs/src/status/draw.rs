@@ -68,8 +68,14 @@ fn list(screen: &Screen) -> (Line<'static>, Rows) {
         true => String::new(),
         false => format!(" (only lines with '{}')", screen.filter),
     };
-    let title = bold(format!("{}{filter}", first.text));
-    let title = if first.is_alarm { title.patch_style(alarm(screen)) } else { title };
+    let headline =
+        if screen.lost.is_some() { "The state of the cluster is unknown" } else { &first.text };
+    let title = bold(format!("{headline}{filter}"));
+    let title = if first.is_alarm || screen.lost.is_some() {
+        title.patch_style(alarm(screen))
+    } else {
+        title
+    };
     let (mut rows, mut index, mut around) = (Vec::new(), 0, 0);
     for line in lines {
         let is_title = line.about == Subject::Nothing;

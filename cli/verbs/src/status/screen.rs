@@ -3,6 +3,7 @@
 use admin_ops::configure::resource::placement::Scope;
 use admin_ops::operate::command::{Command, NodeAction, ResourceAction};
 use admin_ops::state::status::{Node, Resource, Status};
+use admin_ops::writing::preview::{Changed, Previewed};
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::layout::Size;
 
@@ -39,6 +40,8 @@ const OTHERS: [(&str, &str); 7] = [
     ("q, Ctrl-C", "Quit"),
 ];
 
+const OUTDATED: &str = "Nothing was done, because the cluster has changed since the preview. These are the effects now.";
+
 /// Maximum rows for the lost-connection warning, to leave room for the status.
 const WARNING_ROWS: usize = 4;
 
@@ -53,7 +56,7 @@ pub(super) enum Overlay {
         title: String,
         text: String,
         scroll: usize,
-        command: Option<(Command, String)>,
+        command: Option<(Command, Previewed)>,
     },
     /// A menu of actions.
     Choice {
@@ -77,6 +80,8 @@ pub(super) struct Screen {
     pub(super) selected: usize,
     pub(super) filter: String,
     pub(super) over: Overlay,
+    /// A result that has arrived while another overlay was open.
+    unread: Option<Overlay>,
     /// The request in flight; at most one at a time.
     pub(super) in_flight: Option<UiRequest>,
     /// Result of the last key press.
@@ -93,6 +98,7 @@ impl Screen {
             selected: 0,
             filter: String::new(),
             over: Overlay::Nothing,
+            unread: None,
             in_flight: None,
             message: String::new(),
         }
@@ -153,18 +159,22 @@ impl Screen {
             }
             Ok(UiResponse::Text(text)) => (text, None),
             Ok(UiResponse::Effects(command, preview)) => {
-                let effects = preview.effects.as_deref().unwrap_or_default();
-                let text = paragraphs(&preview.changes, effects, &preview.warnings);
-                (format!("{text}{}", command.note()), Some((command, preview.version)))
+                (describe(&command, &preview), Some((command, Previewed::of(&preview))))
+            }
+            Ok(UiResponse::Outdated(command, preview)) => {
+                let text = format!("{OUTDATED}\n\n{}", describe(&command, &preview));
+                (text, Some((command, Previewed::of(&preview))))
             }
             Err(reason) => (reason, None),
         };
+
         // A user who is typing must not confirm an action by accident.
-        match self.over {
-            Overlay::Nothing => self.over = Overlay::Text { title, text, scroll: 0, command },
-            _ => {
-                self.message = format!("{title}: the result is ready; repeat the command to see it")
-            }
+        let result = Overlay::Text { title: title.clone(), text, scroll: 0, command };
+        if self.over == Overlay::Nothing {
+            self.over = result;
+        } else {
+            self.message = format!("{title}: the result follows when you close this");
+            self.unread = Some(result);
         }
     }
 
@@ -173,7 +183,7 @@ impl Screen {
         if key.modifiers.contains(KeyModifiers::CONTROL) {
             return (key.code == KeyCode::Char('c')).then_some(Effect::Quit);
         }
-        match &self.over {
+        let effect = match &self.over {
             Overlay::Nothing => self.on_list_key(key.code),
             Overlay::Filter => {
                 self.on_typed(key.code);
@@ -181,7 +191,14 @@ impl Screen {
             }
             Overlay::Text { .. } => self.on_text_key(key.code),
             Overlay::Choice { .. } => self.on_choice_key(key.code),
+        };
+
+        if self.over == Overlay::Nothing
+            && let Some(unread) = self.unread.take()
+        {
+            self.over = unread;
         }
+        effect
     }
 
     fn on_list_key(&mut self, key: KeyCode) -> Option<Effect> {
@@ -218,8 +235,8 @@ impl Screen {
 
     fn on_text_key(&mut self, key: KeyCode) -> Option<Effect> {
         let Overlay::Text { text, scroll, command, .. } = &self.over else { return None };
-        if let (KeyCode::Char('y'), Some((command, version))) = (key, command) {
-            let question = UiRequest::Execute(command.clone(), version.clone());
+        if let (KeyCode::Char('y'), Some((command, seen))) = (key, command) {
+            let question = UiRequest::Execute(command.clone(), seen.clone());
             self.over = Overlay::Nothing;
             return self.ask(question);
         }
@@ -390,6 +407,11 @@ pub(super) fn keys(subject: &Subject) -> &'static [char] {
         Subject::Failure { .. } => &['e', 'c', 'l'],
         Subject::Nothing | Subject::Attention => &[],
     }
+}
+
+fn describe(command: &Command, preview: &Changed) -> String {
+    let effects = preview.effects.as_deref().unwrap_or_default();
+    paragraphs(&preview.changes, effects, &preview.warnings) + command.note()
 }
 
 fn help() -> Overlay {

@@ -2,7 +2,7 @@
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use admin_base::{cib, client};
 use admin_ops::state::status::{self, Status};
@@ -20,6 +20,8 @@ use super::screen::{Effect, Screen};
 
 /// Status refresh and reconnect interval.
 const PERIOD: Duration = Duration::from_secs(1);
+/// A daemon that hangs keeps its connection open. Without a status for this long, the screen says so.
+const SILENCE_MAX: Duration = Duration::from_secs(4);
 /// Capacity of the event queue; senders block when it is full.
 const EVENTS_MAX: usize = 64;
 
@@ -113,9 +115,19 @@ fn show(
     events: &Receiver<Event>,
     command: &mut InFlightAction,
 ) -> anyhow::Result<Option<Signal>> {
+    let mut heard = Instant::now();
     loop {
+        if screen.lost.is_none() && heard.elapsed() >= SILENCE_MAX {
+            let since_ms = now_ms().saturating_sub(SILENCE_MAX.as_secs() * 1000);
+            screen.on_loss(time(since_ms), "the daemon does not answer".to_owned());
+        }
         terminal.draw(|frame| draw(&screen, frame)).context("cannot write to the terminal")?;
-        match events.recv()? {
+
+        let event = match events.recv_timeout(PERIOD) {
+            Err(RecvTimeoutError::Timeout) => continue,
+            event => event?,
+        };
+        match event {
             Event::Key(key) => match screen.on_key(key) {
                 Some(Effect::Quit) => return Ok(None),
                 Some(Effect::Ask(question)) => {
@@ -129,7 +141,10 @@ fn show(
                 None => {}
             },
             Event::Size(size) => screen.size = size,
-            Event::Status(status) => screen.on_status(*status),
+            Event::Status(status) => {
+                heard = Instant::now();
+                screen.on_status(*status);
+            }
             Event::Lost(reason) => {
                 screen.on_loss(time(now_ms()), reason);
             }

@@ -160,19 +160,28 @@ fn response_does_not_steal_focus_while_typing() {
     user.screen.on_response(&question, Ok(effects));
     assert_eq!(user.screen.on_key(KeyCode::Char('y').into()), None);
     assert_eq!(user.screen.filter, "vipy");
+
+    // The response is not lost.
+    user.press(KeyCode::Enter);
+    assert!(picture(&user.screen).contains("Clear the failures of vip"));
 }
 
 #[test]
-fn action_is_rejected_if_configuration_changed_since_preview() {
+fn an_outdated_preview_is_replaced_by_the_new_one() {
     let mut user = User::new();
     "/ a l p h a Enter M".split(' ').for_each(|word| user.follow(word));
     let other = Command::Node("beta".to_owned(), NodeAction::Standby);
     let preview = other.preview(&mut user.cluster).unwrap();
-    other.confirm(&mut user.cluster, &preview.version).unwrap();
+    other
+        .confirm(&mut user.cluster, &admin_ops::writing::preview::Previewed::of(&preview))
+        .unwrap();
     user.press(KeyCode::Char('y'));
     let shown = picture(&user.screen);
-    assert!(shown.contains("the configuration has changed since the preview"), "{shown}");
+    assert!(shown.contains("Nothing was done") && shown.contains("y apply"), "{shown}");
     assert!(!status::of(&mut user.cluster).unwrap().nodes[0].is_in_maintenance());
+
+    user.press(KeyCode::Char('y'));
+    assert!(status::of(&mut user.cluster).unwrap().nodes[0].is_in_maintenance());
 }
 
 #[test]

@@ -95,7 +95,7 @@ impl Target<'_> {
     }
 
     /// Its longest interruption in that drill.
-    fn measured(&self, cib: &Doc) -> Option<Duration> {
+    pub fn measured(&self, cib: &Doc) -> Option<Duration> {
         self.drilled(cib)?.downtime_ms.map(Duration::from_millis)
     }
 

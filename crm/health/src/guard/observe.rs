@@ -130,7 +130,10 @@ fn failures(view: &Overview, lineages: &Lineages<'_>) -> Vec<FailedOperation> {
             action: action.to_owned(),
             node: node.to_string(),
             is_fatal: action == "start" && failure.op.rc == Some(cib_model::exit::NOT_CONFIGURED),
-            description: format!("{key} on {node} failed: {}", reason.unwrap_or("no reason given")),
+            description: format!(
+                "the {action} of {resource} on {node} failed: {}",
+                reason.unwrap_or("no reason given")
+            ),
         });
     }
     failures

@@ -29,7 +29,7 @@ pub(super) fn nodes(cluster: &ClusterState) -> BTreeSet<&str> {
     hidden
 }
 
-/// Call if there are such nodes.
+/// Call if there are such nodes, or others whose state cannot be known.
 pub(super) fn mark_unknown(resources: &mut [Resource]) {
     for resource in resources {
         mark_unknown(&mut resource.members);

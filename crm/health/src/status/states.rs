@@ -60,7 +60,7 @@ string_enum! {
         Demoting = "Demoting",
         Migrating = "Migrating",
         Stopping = "Stopping",
-        /// It may run on a node whose state ACLs hide.
+        /// It may run on a node whose state ACLs hide, or in another partition.
         Unknown = "Unknown",
     }
 }

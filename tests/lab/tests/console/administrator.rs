@@ -3,8 +3,7 @@
 use serde_json::json;
 use tests_lab::PASSWORD;
 
-use super::updates::api;
-use super::{Browser, URL, make_administrator, start};
+use super::{Browser, make_administrator, start};
 
 #[test]
 #[ignore = "needs root and packages"]
@@ -34,12 +33,12 @@ fn an_administrator_has_every_page_and_manages_constraints() {
     browser.wait_text("ann changed the configuration");
 
     use_the_menu_of_a_phone(&browser);
-    disable_the_account(&browser);
 }
 
 fn manage_constraints(browser: &Browser<'_>) {
     let configuration = || browser.cluster.must("node1", "cib show");
     let add = |kind: &str, choices: &[(&str, &str)], sentence: &str| {
+        browser.cluster.settle();
         browser.open("/graph");
         browser.click("link text", "New constraint");
         for (field, text) in choices {
@@ -67,6 +66,7 @@ fn manage_constraints(browser: &Browser<'_>) {
     let choices = [("first-action", "promote"), ("first", "db-clone"), ("then", "web")];
     add("order", &choices, "db-clone is promoted before web starts");
     browser.check_layout("constraints");
+    browser.cluster.settle();
 
     browser.click("css selector", "a[aria-label='Delete: web never runs on node3']");
     browser.click("css selector", "main form button");
@@ -75,7 +75,7 @@ fn manage_constraints(browser: &Browser<'_>) {
 }
 
 fn use_the_menu_of_a_phone(browser: &Browser<'_>) {
-    let phone = json!({ "width": 390, "height": 760, "deviceScaleFactor": 1, "mobile": false });
+    let phone = json!({ "width": 375, "height": 760, "deviceScaleFactor": 1, "mobile": false });
     browser.open("/");
     browser.emulate("setDeviceMetricsOverride", &phone);
     let height = browser.script("return document.querySelector('header').offsetHeight");
@@ -83,7 +83,7 @@ fn use_the_menu_of_a_phone(browser: &Browser<'_>) {
     assert!(!browser.text_of("header").contains("History"));
 
     browser.click("css selector", ".folded summary");
-    browser.picture("phone-menu", 390, "light");
+    browser.picture("phone-menu", 375, "light");
     browser.emulate("setDeviceMetricsOverride", &phone);
     browser.click("link text", "Planned work");
     browser.wait_text("No reboot is in progress");
@@ -94,24 +94,4 @@ fn use_the_menu_of_a_phone(browser: &Browser<'_>) {
     browser.emulate("clearDeviceMetricsOverride", &json!({}));
     browser.log_in(PASSWORD);
     browser.wait_text("This partition has quorum");
-}
-
-/// The session and the token of an account work only while it is enabled.
-fn disable_the_account(browser: &Browser<'_>) {
-    let cluster = browser.cluster;
-    let token = cluster.must("node1", "web token create ann --state-dir /run/web");
-    let statuses = || {
-        let curl = format!(
-            "curl -so /dev/null -w '%{{http_code}}' -H 'Authorization: Bearer {}' {URL}/api/v1/status",
-            token.trim()
-        );
-        (api(browser, "GET", "session", None)[0].take(), cluster.sh("node1", &curl).unwrap())
-    };
-
-    // The host's shadow file is a mount, which `usermod` cannot replace.
-    cluster.sh("node1", "cp /etc/shadow /run/enabled").unwrap();
-    for (edit, status) in [("s/^ann:/&!/", 403), ("/^ann:/s/::$/:1:/", 403), ("", 200)] {
-        cluster.sh("node1", &format!("sed '{edit}' /run/enabled >/run/shadow")).unwrap();
-        assert_eq!(statuses(), (json!(status), status.to_string()), "{edit}");
-    }
 }

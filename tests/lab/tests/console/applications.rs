@@ -45,7 +45,7 @@ fn an_application_is_shown_and_rolled_back() {
     browser.click("css selector", "a[aria-label='Roll back to revision 1']");
     browser.wait_text("Update shop-web, one replica at a time");
     browser.check_layout("application-rollback");
-    browser.click("xpath", "//button[.='Roll back']");
+    browser.click("xpath", "//button[.='Roll shop back to revision 1']");
     browser.wait_text("instances updated");
     browser.check_layout("application-updating");
     browser.wait_text("rolled back to 1");

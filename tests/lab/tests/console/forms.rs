@@ -6,19 +6,6 @@ use tests_lab::{BMC_PASSWORD, BMC_USER, PASSWORD};
 
 use super::{Browser, ENTER, start};
 
-/// Replaces the content of a field.
-fn set(browser: &Browser<'_>, id: &str, value: &str) {
-    browser.script(&format!("document.getElementById('{id}').value = ''"));
-    browser.enter(&format!("#{id}"), value);
-}
-
-/// Presses the main button, and waits for the next page.
-#[track_caller]
-fn submit(browser: &Browser<'_>, next: &str) {
-    browser.click("css selector", "main .actions button");
-    browser.wait_text(next);
-}
-
 #[test]
 #[ignore = "needs root and packages"]
 fn an_operator_creates_edits_and_deletes_resources_and_fences_a_node() {
@@ -32,53 +19,58 @@ fn an_operator_creates_edits_and_deletes_resources_and_fences_a_node() {
     browser.wait_text("No services are configured");
 
     browser.click("link text", "New resource");
-    set(&browser, "agent", "ocf:systole:vpi");
-    submit(&browser, "did you mean ocf:systole:vip?");
+    browser.set("agent", "ocf:systole:vpi");
+    browser.submit("did you mean ocf:systole:vip?");
     browser.check_layout("agents");
     browser.click("partial link text", "Virtual IP address");
-    set(&browser, "new-name", "vip");
-    set(&browser, "param-ip", "10.77.0.300");
-    submit(&browser, "10.77.0.300");
+    browser.set("new-name", "vip");
+    browser.set("param-ip", "10.77.0.300");
+    browser.submit("10.77.0.300");
     assert!(browser.text_of("#error").contains("ip"), "{}", browser.text());
-    set(&browser, "param-ip", "10.77.0.100");
-    set(&browser, "op-start-timeout", "5x");
-    submit(&browser, "'5x' is not a positive duration");
+    browser.set("param-ip", "10.77.0.100");
+    browser.set("op-start-timeout", "5x");
+    browser.submit("'5x' is not a positive duration");
     browser.check_layout("form");
-    set(&browser, "op-start-timeout", "60s");
-    submit(&browser, "Start vip");
+    browser.set("op-start-timeout", "60s");
+    browser.submit("Start vip");
     browser.check_layout("form-preview");
     browser.click("css selector", "button[name=back]");
     browser.wait_text("Optional parameters");
-    submit(&browser, "Create vip?");
+    browser.submit("Create vip?");
     // A confirmation is valid only for the configuration of its preview.
     cluster.must("node1", "resource defaults resource-stickiness=5");
-    submit(&browser, "has changed since the preview");
+    browser.submit("has changed since the preview");
     assert!(!configuration().contains("vip"));
-    submit(&browser, "vip runs on");
+    browser.submit("vip runs on");
     assert!(configuration().contains("primitive vip ocf:systole:vip ip=10.77.0.100"));
     assert!(browser.text_of("#operations").contains("60 s"), "{}", browser.text());
 
+    cluster.settle();
     browser.click("link text", "Edit");
-    set(&browser, "param-ip", "10.77.0.101");
-    submit(&browser, "Restart vip");
+    browser.set("param-ip", "10.77.0.101");
+    browser.submit("Restart vip");
     assert!(browser.text_of("#settings").ends_with("10.77.0.101 (was 10.77.0.100)"));
-    submit(&browser, "Done.");
+    browser.submit("Done.");
     cluster.wait_owner(&cluster.watch("10.77.0.101".parse().unwrap()), None);
+    cluster.settle();
     browser.click("link text", "Delete");
     browser.wait_text("Stop vip");
-    submit(&browser, "Done.");
+    browser.submit("Done.");
     assert!(!configuration().contains("vip"));
     browser.open("/resources/vip/edit");
-    assert_eq!(browser.text_of("header button"), "Log out");
+    assert_eq!(browser.text_of("header button"), "Log out ann");
+    assert_eq!(browser.text_of("header nav").lines().count(), 7);
 
+    cluster.settle();
     browser.open("/new-resource?agent=ocf:systole:stateful");
-    set(&browser, "new-name", "db-1");
+    browser.set("new-name", "db-1");
     browser.click("css selector", "#new-runs option:last-child");
-    submit(&browser, "Create db-1?");
-    submit(&browser, "Done.");
+    browser.submit("Create db-1?");
+    browser.submit("Done.");
     cluster.wait_says("node1", "status", "Promoted on");
 
     // The device works only if its password survives the edit.
+    cluster.settle();
     browser.open("/new-resource?agent=stonith:fence_systole_ipmi");
     let ip = cluster.bmc_address("node3").unwrap().to_string();
     for (id, value) in [
@@ -88,18 +80,19 @@ fn an_operator_creates_edits_and_deletes_resources_and_fences_a_node() {
         ("param-password", BMC_PASSWORD),
         ("param-pcmk_host_list", "node3"),
     ] {
-        set(&browser, id, value);
+        browser.set(id, value);
     }
-    submit(&browser, "Create bmc?");
+    browser.submit("Create bmc?");
     assert!(!browser.text_of("#settings").contains(BMC_PASSWORD));
-    submit(&browser, "Done.");
+    browser.submit("Done.");
+    cluster.settle();
     browser.click("link text", "Edit");
     assert_eq!(browser.script("return document.getElementById('param-password').value"), "****");
     browser.click("css selector", "main summary");
-    set(&browser, "param-cipher", "3");
+    browser.set("param-cipher", "3");
     browser.check_layout("form-device");
-    submit(&browser, "Change bmc?");
-    submit(&browser, "Done.");
+    browser.submit("Change bmc?");
+    browser.submit("Done.");
     cluster.settle();
 
     let since = Instant::now();
@@ -112,7 +105,7 @@ fn an_operator_creates_edits_and_deletes_resources_and_fences_a_node() {
     browser.check_layout("node");
     browser.click("link text", "Fence");
     assert!(cluster.fenced(since).is_empty());
-    set(&browser, "name", "node3");
-    submit(&browser, "Done.");
+    browser.set("name", "node3");
+    browser.submit("Done.");
     assert_eq!(Vec::from_iter(cluster.fenced(since)), ["node3"]);
 }

@@ -9,11 +9,11 @@ use super::{Browser, URL, start};
 #[track_caller]
 fn inspect(browser: &Browser<'_>, name: &str) {
     browser.picture(name, 1000, "light");
-    browser.picture(&format!("phone-{name}"), 390, "light");
+    browser.picture(&format!("phone-{name}"), 375, "light");
     browser.script("document.querySelectorAll('main details').forEach((d) => { d.open = true; })");
-    let size = json!({ "width": 390, "height": 760, "deviceScaleFactor": 1, "mobile": true });
+    let size = json!({ "width": 375, "height": 760, "deviceScaleFactor": 1, "mobile": true });
     browser.emulate("setDeviceMetricsOverride", &size);
-    assert_eq!(browser.script("return document.documentElement.scrollWidth"), 390, "{name}");
+    assert_eq!(browser.script("return document.documentElement.scrollWidth"), 375, "{name}");
     browser.emulate("clearDeviceMetricsOverride", &json!({}));
 }
 
@@ -91,4 +91,21 @@ fn incidents_come_first_and_their_pages_fit_a_phone() {
     assert_eq!(get(&format!("incidents/{}", first["id"].as_str().unwrap())), first);
     assert_eq!(get("incidents/1")["status"], 404);
     assert_eq!(get("resources/web/logs?lines=2")["lines"].as_array().unwrap().len(), 2);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn an_incident_of_a_drill_is_marked() {
+    let cluster = start();
+    cluster.make_fence_devices();
+    cluster.must("node1", "stonith drill node3 --yes");
+    let browser = Browser::start(&cluster);
+    browser.enter_console();
+
+    browser.open("/history");
+    assert_eq!(browser.text_of("#incidents .mark"), "drill", "{}", browser.text());
+    browser.check_layout("history-drill");
+    browser.click("css selector", "#incidents h3 a");
+    browser.wait_text("has caused this on purpose");
+    browser.check_layout("incident-drill");
 }

@@ -44,13 +44,13 @@ fn the_overview_shows_lag_dead_replicas_and_a_missing_primary() {
     browser.open("/resources/pg");
     assert_eq!(browser.text_of("#databases").matches("B\t").count(), 2, "{}", browser.text());
     browser.check_layout("database");
+    cluster.settle();
     browser.choose("to-pg", standby);
     browser.click("xpath", "//button[.='Switch over']");
     browser.wait_text(&format!("{standby} becomes the primary"));
     browser.check_layout("switchover");
     assert_eq!(cluster.json("node1", "database status pg").unwrap()["primary"], primary);
-    browser.click("css selector", "main form button");
-    browser.wait_text("Done.");
+    browser.submit_repeatedly("Done.");
     assert_eq!(cluster.json("node1", "database status pg").unwrap()["primary"], standby);
     browser.open("/");
     browser.wait_text("Healthy: 3 nodes online, 3 services running.");

@@ -34,7 +34,7 @@ fn readiness_page_follows_a_repair() {
         browser.open(path);
         browser.wait_text(text);
         browser.picture(name, 1100, "light");
-        browser.picture(&format!("{name}-phone"), 390, "dark");
+        browser.picture(&format!("{name}-phone"), 375, "dark");
     }
     install(&cluster, "node3");
     browser.click("css selector", "#check button");
@@ -64,9 +64,7 @@ fn the_last_drill_has_a_page_with_the_timeline_of_each_step() {
     assert!(!fetch("/metrics").contains("systole_drill"));
 
     cluster.must("node2", "drill --yes --force --service web");
-    for text in
-        ["The drill has passed all 3 steps", "web returns to", "Moving web to", "Begun by root"]
-    {
+    for text in ["The 3 steps have worked", "web returns to", "Moving web to", "Begun by root"] {
         browser.wait_text(text);
     }
     assert!(

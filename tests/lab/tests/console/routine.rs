@@ -37,14 +37,19 @@ fn an_operator_restores_a_backup_and_reboots_a_node() {
     press("Start app");
     browser.check_layout("restore");
     assert!(!cluster.must("node1", "config show").contains("app-clone"));
-    press("Done.");
+
+    // After another change, the preview is renewed without the file being chosen again.
+    cluster.must("node1", "resource create other ocf:systole:dummy --wait=60");
+    press("has changed since the preview");
+    assert!(browser.text_of("#effects").contains("Stop other"), "{}", browser.text());
+    browser.submit_repeatedly("Done.");
     cluster.settle();
 
     browser.click("link text", "Planned work");
     browser.click("link text", "node3…");
     browser.wait_text("node3: Stop app");
     browser.check_layout("reboot-preview");
-    press("Reboot of node3 (1 of 1)");
+    browser.submit_repeatedly("Reboot of node3 (1 of 1)");
     browser.check_layout("reboot");
     browser.wait_text("No reboot is in progress");
     assert_eq!(cluster.sh("node3", &format!("cat {REBOOTS}")).unwrap().trim(), "reboot");

@@ -42,11 +42,11 @@ fn a_rolling_update_is_begun_resumed_and_aborted() {
     browser.enter("#healthy_time", "s");
     browser.click("xpath", "//button[.='Preview']");
     browser.wait_text("Update the instances of web-clone one at a time");
-    browser.picture("update-form", 390, "light");
+    browser.picture("update-form", 375, "light");
     browser.click("xpath", "//button[.='Begin the update']");
     browser.wait_text("awaits approval");
     browser.picture("update", 1100, "light");
-    browser.picture("update-phone", 390, "dark");
+    browser.picture("update-phone", 375, "dark");
     assert!(cluster.must("node1", "config show").contains("fake=1"));
     browser.click("xpath", "//button[.='Resume']");
     browser.wait_text("complete");

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use admin_base::rules::Installed;
 use admin_ops::workloads::database::{self, ProgressFn, Restore, Selection, Status};
 use admin_ops::writing::disruption::DisruptionPolicy;
 use admin_ops::writing::transaction::Transaction;
@@ -17,7 +18,7 @@ use utoipa::ToSchema;
 
 use super::input::{Body, IfMatch, Params, Starter};
 use super::strict::NoBody;
-use crate::caller::{Caller, Reply, Unprivileged};
+use crate::caller::{Caller, Reply};
 use crate::problem::Problem;
 
 /// A PostgreSQL database to create.
@@ -199,7 +200,7 @@ pub(crate) async fn create(
             force: false,
             is_dry_run: new.dry_run,
         };
-        let created = database::create(cluster, &new, &Unprivileged, tell)?;
+        let created = database::create(cluster, &new, &Installed, tell)?;
         created.warnings.iter().for_each(|text| tell(text));
         Ok(())
     })
@@ -238,15 +239,7 @@ fn execute(
         Order::Set { settings, no_restart } => {
             let items: Vec<String> =
                 settings.iter().map(|(name, value)| format!("{name}={value}")).collect();
-            database::set(
-                cluster,
-                id,
-                &items,
-                !no_restart,
-                DisruptionPolicy::NOW,
-                &Unprivileged,
-                tell,
-            )
+            database::set(cluster, id, &items, !no_restart, DisruptionPolicy::NOW, &Installed, tell)
         }
         Order::Restart { node, pending } => {
             let selection = Selection { node, is_pending_only: pending };

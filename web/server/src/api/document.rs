@@ -1,4 +1,4 @@
-//! Adds to the OpenAPI document what all operations have in common: their errors, and their authentication.
+//! Adds to the OpenAPI document what all operations have in common: their errors, their authentication, and their retries.
 
 use serde_json::{Value, json};
 use utoipa::openapi::OpenApi;
@@ -27,9 +27,25 @@ pub(super) fn completed(document: &OpenApi) -> Value {
                 !path.starts_with("/api/") && path != "/metrics"
             };
             complete(operation, is_open);
+            if !is_open && method != "get" {
+                add_idempotency_key(operation);
+            }
         }
     }
     document
+}
+
+/// See [`crate::replays`].
+fn add_idempotency_key(operation: &mut Value) {
+    let mut parameters = operation["parameters"].as_array().cloned().unwrap_or_default();
+    parameters.push(json!({
+        "name": "Idempotency-Key",
+        "in": "header",
+        "required": false,
+        "schema": {"type": "string"},
+        "description": "A unique value. If the request is repeated with it, it gets the first response.",
+    }));
+    operation["parameters"] = Value::Array(parameters);
 }
 
 fn complete(operation: &mut Value, is_open: bool) {

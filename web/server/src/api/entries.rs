@@ -178,7 +178,7 @@ mod tests {
         let shown = without_secrets(cib.clone());
         assert!(!text::print(&shown).contains("s3cret"));
         assert!(words_of("podman 'options=-e TOKEN=**** -p 80'").is_err());
-        let problems = admin_base::rules::Review::of(&cib, &shown, &crate::caller::Unprivileged);
+        let problems = admin_base::rules::Review::of(&cib, &shown, &admin_base::rules::Installed);
         assert!(
             problems.refusal(" ").unwrap().contains("options of shop contains ****"),
             "{problems:?}"

@@ -110,7 +110,8 @@ pub(crate) async fn begin(
     if !writer.dry_run {
         app.drills.begin(&writer.caller.name, &name)?;
     }
-    Ok(Written(Changed { applied: !writer.dry_run, ..expected }))
+    let confirmation = expected.confirmation.clone().filter(|_| writer.dry_run);
+    Ok(Written(Changed { applied: !writer.dry_run, confirmation, ..expected }))
 }
 
 /// The first step of a drill, if the drill can succeed.

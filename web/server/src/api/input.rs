@@ -6,14 +6,15 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{FromRequest, FromRequestParts, Query, Request};
 use axum::http::request::Parts;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use cib_model::{HIDDEN, redaction};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use utoipa::IntoParams;
 
 use crate::app::App;
-use crate::caller::{Caller, Writer};
+use crate::caller::{Caller, Condition, Writer};
+use crate::previews;
 use crate::problem::Problem;
 
 /// A JSON body.
@@ -81,14 +82,23 @@ impl FromRequestParts<App> for Writer {
     async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Writer, Problem> {
         let caller = Caller::from_request_parts(parts, app).await?;
         let Params(WriteOptions { dry_run }) = Params::from_request_parts(parts, app).await?;
-        Ok(Writer { caller, dry_run, version: expected_version(parts) })
+        Ok(writer(caller, dry_run, parts))
     }
 }
 
-fn expected_version(parts: &Parts) -> Option<String> {
-    let version = parts.headers.get(header::IF_MATCH).and_then(|value| value.to_str().ok());
-    let version = version.map(|text| text.trim().trim_start_matches("W/").trim_matches('"'));
-    version.filter(|text| *text != "*").map(str::to_owned)
+fn writer(caller: Caller, dry_run: bool, parts: &Parts) -> Writer {
+    let condition = match if_match(&parts.headers) {
+        None => Condition::None,
+        Some(text) if text.starts_with(previews::PREFIX) => Condition::Confirmed(text.to_owned()),
+        Some(text) => Condition::Version(text.to_owned()),
+    };
+    Writer { caller, dry_run, condition, path: parts.uri.path().to_owned() }
+}
+
+/// The version or the confirmation on which a request depends.
+pub(crate) fn if_match(headers: &HeaderMap) -> Option<&str> {
+    let text = headers.get(header::IF_MATCH)?.to_str().ok()?;
+    Some(text.trim().trim_start_matches("W/").trim_matches('"')).filter(|text| *text != "*")
 }
 
 /// The caller of an operation with several steps, and the configuration version with which it may begin.
@@ -102,7 +112,7 @@ impl FromRequestParts<App> for Starter {
 
     async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Starter, Problem> {
         let caller = Caller::from_request_parts(parts, app).await?;
-        Ok(Starter { caller, version: expected_version(parts) })
+        Ok(Starter { caller, version: if_match(&parts.headers).map(str::to_owned) })
     }
 }
 
@@ -129,8 +139,7 @@ impl FromRequestParts<App> for Restorer {
     async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Restorer, Problem> {
         let caller = Caller::from_request_parts(parts, app).await?;
         let Params(query) = Params::<RestoringQuery>::from_request_parts(parts, app).await?;
-        let writer = Writer { caller, dry_run: query.dry_run, version: expected_version(parts) };
-        Ok(Restorer(writer, query.reset_agent_state))
+        Ok(Restorer(writer(caller, query.dry_run, parts), query.reset_agent_state))
     }
 }
 
@@ -139,7 +148,8 @@ impl FromRequestParts<App> for Restorer {
 #[into_params(parameter_in = Header)]
 #[expect(dead_code, reason = "it only describes what `Writer` reads")]
 pub(crate) struct IfMatch {
-    /// The expected configuration version (`ETag`). If the configuration is newer, nothing is changed (412).
+    /// The expected configuration version (`ETag`), or the `confirmation` of a dry run. If the configuration is newer,
+    /// or the effects are not those of the dry run, nothing is changed (412).
     #[param(rename = "If-Match", required = false)]
     if_match: Option<String>,
 }

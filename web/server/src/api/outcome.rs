@@ -24,7 +24,10 @@ pub(crate) enum Outcome {
     /// The name is already in use, or the change would interrupt a protected resource.
     #[response(status = 409)]
     Taken(Problem),
-    /// The configuration is newer than the version in `If-Match`.
+    /// The confirmation in `If-Match` has been used, or is not known to this server.
+    #[response(status = 410)]
+    Spent(Problem),
+    /// The configuration is newer than the version in `If-Match`, or the effects have changed.
     #[response(status = 412)]
     Outdated(Problem),
     /// The change is invalid.

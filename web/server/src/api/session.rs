@@ -88,9 +88,10 @@ pub(crate) async fn show(State(app): State<App>, user: User) -> Result<Json<Sess
 )]
 pub(crate) async fn end(
     State(app): State<App>,
-    _user: User,
+    method: Method,
     headers: HeaderMap,
-) -> WithCookie<StatusCode> {
+) -> Result<WithCookie<StatusCode>, Problem> {
+    access::check_csrf(&method, &headers)?;
     let cookie = access::log_out(&app.access, &headers);
-    ([(header::SET_COOKIE, cookie)], StatusCode::NO_CONTENT)
+    Ok(([(header::SET_COOKIE, cookie)], StatusCode::NO_CONTENT))
 }

@@ -1,5 +1,6 @@
 //! Configuration checks and failure simulation.
 
+use admin_base::rules::Installed;
 use admin_ops::judge::faults;
 use admin_ops::judge::verify::Findings;
 use axum::http::StatusCode;
@@ -8,7 +9,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use utoipa::IntoParams;
 
 use super::input::Params;
-use crate::caller::{Caller, Reply, Unprivileged};
+use crate::caller::{Caller, Reply};
 use crate::problem::Problem;
 
 /// Only one request simulates failures at a time, because that takes up to several thousand plans.
@@ -54,7 +55,7 @@ pub(crate) async fn verify(
     let found = caller.reply(move |cluster| {
         // Hold the permit until the work ends, even if the request times out.
         let _turn = turn;
-        let mut found = Findings::of(cluster, &Unprivileged)?;
+        let mut found = Findings::of(cluster, &Installed)?;
         if faults > 0 && found.valid {
             found.faults = Some(faults::explore(cluster, faults > 1, |_| ())?);
         }

@@ -2,19 +2,19 @@
 
 use admin_ops::records::logs::Logs;
 use admin_ops::workloads::application::{self, Application, Replica, ServiceState};
-use admin_ops::writing::preview::Changed;
 use admin_ops::writing::procedure::ProcedureState;
 use askama::Template;
-use axum::extract::{Form, Path, Query, State as Shared};
-use axum::http::StatusCode;
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::extract::{Path, Query, State as Shared};
+use axum::response::Response;
 use serde::Deserialize;
 
-use super::frame::{ConsoleUser, Frame, PageError, PageResult, render};
+use super::confirmation::{Action, Step};
+use super::frame::{ConsoleUser, Frame, PageResult, render};
 use super::severity::Severity;
 use super::time::Timestamp;
 use crate::app::App;
-use crate::caller::{Caller, Writer};
+use crate::caller::Caller;
+use crate::problem::Problem;
 
 const LOG_LINES: u32 = 20;
 
@@ -23,7 +23,7 @@ pub(super) fn tone(state: &str) -> Severity {
     match state {
         "healthy" | "running" => Severity::Good,
         "starting" | "stopping" => Severity::Busy,
-        "degraded" => Severity::Warning,
+        "degraded" | "unknown" => Severity::Warning,
         "down" | "failed" | "restarting" => Severity::Bad,
         _ => Severity::Off,
     }
@@ -95,69 +95,33 @@ pub(super) async fn show(
 #[derive(Deserialize)]
 pub(super) struct Choice {
     revision: u64,
-    /// The configuration version whose preview the user has confirmed.
-    version: Option<String>,
 }
 
-#[derive(Template)]
-#[template(path = "rollback.html")]
-struct RollbackPage {
-    frame: Frame,
-    name: String,
-    revision: u64,
-    change: Changed,
-    is_outdated: bool,
-}
-
-async fn roll_back(writer: Writer, name: &str, revision: u64) -> crate::caller::ChangeResponse {
-    writer.caller.ensure_full_access().await?;
-    let name = name.to_owned();
-    writer
-        .run(move |cluster, transaction| {
-            application::begin_rollback(cluster, transaction, &name, Some(revision))
-        })
-        .await
-}
-
-async fn preview(
-    frame: Frame,
-    caller: Caller,
-    name: String,
-    revision: u64,
-    is_outdated: bool,
-) -> PageResult {
-    let change =
-        roll_back(Writer { caller, dry_run: true, version: None }, &name, revision).await?.0;
-    render(&RollbackPage { frame, name, revision, change, is_outdated })
-}
-
-pub(super) async fn preview_rollback(
+pub(super) async fn roll_back(
     Shared(app): Shared<App>,
     ConsoleUser(user): ConsoleUser,
     Path(name): Path<String>,
-    Query(choice): Query<Choice>,
-) -> PageResult {
-    let frame = Frame::new(&app, &user, "applications");
-    preview(frame, Caller::new(&app, user), name, choice.revision, false).await
-}
-
-pub(super) async fn begin_rollback(
-    Shared(app): Shared<App>,
-    ConsoleUser(user): ConsoleUser,
-    Path(name): Path<String>,
-    Form(Choice { revision, version }): Form<Choice>,
-) -> Result<Response, PageError> {
+    Query(Choice { revision }): Query<Choice>,
+    step: Step,
+) -> Result<Response, Problem> {
     let frame = Frame::new(&app, &user, "applications");
     let caller = Caller::new(&app, user);
+    caller.ensure_full_access().await?;
 
-    match roll_back(Writer { caller: caller.clone(), dry_run: false, version }, &name, revision)
-        .await
-    {
-        Ok(_) => Ok(Redirect::to(&format!("/applications/{name}")).into_response()),
-        Err(problem) if problem.code() == StatusCode::PRECONDITION_FAILED => {
-            Ok((problem.code(), preview(frame, caller, name, revision, true).await?)
-                .into_response())
-        }
-        Err(problem) => Err(problem.into()),
-    }
+    let outcome = step.take(&caller, |writer| {
+        let name = name.clone();
+        writer.run(move |cluster, transaction| {
+            application::begin_rollback(cluster, transaction, &name, Some(revision))
+        })
+    });
+    let outcome = outcome.await?;
+
+    let action = Action {
+        note: "A rollback runs no job, and does not restore data.",
+        ..Action::new(
+            format!("Roll {name} back to revision {revision}"),
+            &format!("/applications/{name}"),
+        )
+    };
+    step.respond(frame, action, outcome)
 }

@@ -4,13 +4,14 @@ use admin_ops::Cluster;
 use admin_ops::shared::error::full_text;
 use admin_ops::state::status::health::{Problem, sentence};
 use admin_ops::workloads::database::{self, Activity, Instance, Status};
-use admin_ops::writing::disruption::DisruptionPolicy;
-use askama::Template;
-use axum::extract::{Form, Path, State as Shared};
-use axum::response::Redirect;
+use admin_ops::writing::preview::Changed;
+use admin_ops::writing::transaction::{Transaction, version};
+use axum::extract::{Path, State as Shared};
+use axum::response::{IntoResponse, Redirect, Response};
 use serde::Deserialize;
 
-use super::frame::{ConsoleUser, Frame, PageError, PageResult, render};
+use super::confirmation::{Action, Outcome, Step};
+use super::frame::{ConsoleUser, Frame};
 use super::severity::Severity;
 use super::state::State;
 use crate::api::input::Params;
@@ -37,15 +38,6 @@ pub(super) struct Server {
     pub(super) note: String,
 }
 
-#[derive(Template)]
-#[template(path = "switchover.html")]
-struct SwitchoverPage {
-    frame: Frame,
-    id: String,
-    from: String,
-    to: String,
-}
-
 #[derive(Deserialize)]
 pub(super) struct Successor {
     /// Empty for the standby with the least lag.
@@ -53,50 +45,65 @@ pub(super) struct Successor {
     to: String,
 }
 
-impl Successor {
-    fn node(&self) -> Option<&str> {
-        Some(self.to.as_str()).filter(|node| !node.is_empty())
-    }
-}
-
-/// Names the old and the new primary, unless the switchover would be refused.
-pub(super) async fn preview_switchover(
-    Shared(app): Shared<App>,
-    ConsoleUser(user): ConsoleUser,
-    Path(id): Path<String>,
-    Params(successor): Params<Successor>,
-) -> PageResult {
-    let frame = Frame::new(&app, &user, "overview");
-    let caller = Caller::new(&app, user);
-    caller.ensure_full_access().await?;
-
-    let page = caller.reply(move |cluster| {
-        let (from, to) = database::switchover_target(cluster, &id, successor.node())?;
-        if from != to {
-            database::check_switchover(cluster, &id, &to, DisruptionPolicy::NOW)?;
-        }
-        Ok(SwitchoverPage { frame, id, from, to })
-    });
-    render(&page.await?.0)
-}
-
 pub(super) async fn switch_over(
     Shared(app): Shared<App>,
     ConsoleUser(user): ConsoleUser,
     Path(id): Path<String>,
-    Form(successor): Form<Successor>,
-) -> Result<Redirect, PageError> {
+    Params(Successor { to }): Params<Successor>,
+    step: Step,
+) -> Result<Response, crate::problem::Problem> {
+    let frame = Frame::new(&app, &user, "overview");
     let caller = Caller::new(&app, user);
     caller.ensure_full_access().await?;
 
-    let done = caller.reply(move |cluster| {
-        let (from, to) = database::switchover_target(cluster, &id, successor.node())?;
-        if from != to {
-            database::switchover(cluster, &id, &to, DisruptionPolicy::NOW)?;
-        }
-        Ok(format!("/resources/{id}?done="))
+    // The best standby may be another one by the time of the confirmation, so the URL has to name it.
+    if to.is_empty() {
+        let best = caller.reply(move |cluster| database::switchover_target(cluster, &id, None));
+        let (_, to) = best.await?.0;
+        return Ok(Redirect::to(&format!("{}?to={to}", step.uri.path())).into_response());
+    }
+
+    let outcome = step.take(&caller, |writer| {
+        let (id, to) = (id.clone(), to.clone());
+        writer.run(move |cluster, transaction| switchover(cluster, transaction, &id, &to))
     });
-    Ok(Redirect::to(&done.await?.0))
+    let outcome = outcome.await?;
+
+    let has_work =
+        matches!(&outcome, Outcome::Preview(preview) if preview.change.effects.is_some());
+    let action = Action::new(format!("Switch {id} over to {to}"), &format!("/resources/{id}"));
+    step.respond(frame, Action { has_work: Some(has_work), ..action }, outcome)
+}
+
+/// There are no effects if `to` is the primary already.
+fn switchover(
+    cluster: &mut Cluster,
+    transaction: &Transaction,
+    id: &str,
+    to: &str,
+) -> anyhow::Result<Changed> {
+    let mut changed =
+        Changed { version: version(&transaction.read(cluster)?), ..Changed::default() };
+    let (from, to) = database::switchover_target(cluster, id, Some(to))?;
+    if from == to {
+        return Ok(changed);
+    }
+
+    if transaction.dry_run {
+        database::check_switchover(cluster, id, &to, transaction.policy)?;
+    } else {
+        database::switchover(cluster, id, &to, transaction.policy)?;
+        changed.applied = true;
+    }
+    changed.effects = Some(vec![
+        format!(
+            "The primary on {from} shuts down, and returns as a standby. Its clients must reconnect."
+        ),
+        format!(
+            "{to} becomes the primary once it has all commits. Resources that follow the primary move with it."
+        ),
+    ]);
+    Ok(changed)
 }
 
 /// The selected databases. Select none for a user who cannot read the whole CIB: with part of the replication
@@ -107,7 +114,7 @@ pub(super) fn read(
     is_selected: impl Fn(&str) -> bool,
 ) -> Vec<Panel> {
     let panel = |id: &str| match database::status(cluster, id) {
-        Ok(status) => Panel::of(status, &state.status.health.problems),
+        Ok(status) => Panel::of(status, &state.status.health.problems, state.status.quorate),
         // One unreadable database must not hide the rest of the page.
         Err(error) => Panel {
             id: id.to_owned(),
@@ -122,13 +129,13 @@ pub(super) fn read(
 }
 
 impl Panel {
-    fn of(status: Status, problems: &[Problem]) -> Panel {
+    fn of(status: Status, problems: &[Problem], has_quorum: bool) -> Panel {
         let own: Vec<&Problem> =
             problems.iter().filter(|problem| problem.is_about(&status.id)).collect();
         let tone = match status.primary {
             Some(_) if status.can_fail_over => Severity::Good,
             Some(_) => Severity::Warning,
-            None if status.paused => Severity::Warning,
+            None if status.paused || !has_quorum => Severity::Warning,
             // The resource's state shows whether that is intended.
             None if status.instances.iter().all(|one| one.activity.is_none()) => Severity::Off,
             None if status.follows.is_some() => Severity::Good,

@@ -71,7 +71,7 @@ pub(super) async fn show(
     });
     let Some((transition, context, logs)) = read.await? else {
         let text = format!("this node has no record of a transition {id}");
-        return Err(Problem::new(StatusCode::NOT_FOUND, text).into());
+        return Err(Problem::new(StatusCode::NOT_FOUND, text));
     };
     let Transition { at_ms, ended_ms, .. } = transition;
     let (lines, lacking) = match logs {

@@ -1,6 +1,6 @@
 //! Forms that create and edit a resource.
 //!
-//! A form is submitted twice: for a preview, and then with the configuration version of that preview. It carries
+//! A form is submitted twice: for a preview, and then with the confirmation of that preview. It carries
 //! the values that it was loaded with, and only fields that the user changed are written. So a form that has been
 //! open for a while does not revert other users' changes.
 
@@ -10,20 +10,23 @@ mod fields;
 mod tests;
 
 use admin_ops::shared::agents;
-use admin_ops::writing::preview::Changed;
 use askama::Template;
 use axum::extract::{Form, Path, Query, State as Shared};
-use axum::http::StatusCode;
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::http::Uri;
+use axum::response::{IntoResponse, Response};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
 use self::fields::{ResourceForm, Subject, Submitted};
-use super::frame::{ConsoleUser, Frame, PageError, Visitor, render};
+use super::confirmation::{self, Outcome, Preview, Step};
+use super::frame::{ConsoleUser, Frame, Visitor, render};
+use super::rights::Rights;
 use crate::app::App;
-use crate::caller::{Caller, Writer, Written};
+use crate::caller::Caller;
+use crate::problem::Problem;
+use crate::replays;
 
-type Answer = Result<Response, PageError>;
+type Answer = Result<Response, Problem>;
 
 #[derive(Template)]
 #[template(path = "agents.html")]
@@ -48,8 +51,7 @@ struct PreviewPage {
     frame: Frame,
     form: ResourceForm,
     submitted: Submitted,
-    change: Changed,
-    is_outdated: bool,
+    preview: Preview,
 }
 
 #[derive(Deserialize)]
@@ -64,12 +66,11 @@ pub(super) async fn new(
     ConsoleUser(user): ConsoleUser,
     Query(choice): Query<Choice>,
 ) -> Answer {
+    Rights::of(&app, &user).await?.require_change("resources", None)?;
     let (typed, mut error) = (choice.agent.trim().to_owned(), None);
     if !typed.is_empty() {
         match show(&app, &user, Subject::New(typed.clone())).await {
-            Err(PageError(problem)) if problem.code().is_client_error() => {
-                error = Some(problem.to_string())
-            }
+            Err(problem) if problem.code().is_client_error() => error = Some(problem.to_string()),
             answer => return answer,
         }
     }
@@ -92,26 +93,33 @@ pub(super) async fn create(
     Shared(app): Shared<App>,
     ConsoleUser(user): ConsoleUser,
     Query(choice): Query<Choice>,
+    uri: Uri,
     Form(submitted): Form<Submitted>,
 ) -> Answer {
-    submit(&app, user, Subject::New(choice.agent.trim().to_owned()), submitted).await
+    submit(&app, user, uri, Subject::New(choice.agent.trim().to_owned()), submitted).await
 }
 
 pub(super) async fn update(
     Shared(app): Shared<App>,
     ConsoleUser(user): ConsoleUser,
     Path(id): Path<String>,
+    uri: Uri,
     Form(submitted): Form<Submitted>,
 ) -> Answer {
-    submit(&app, user, Subject::Existing(id), submitted).await
+    submit(&app, user, uri, Subject::Existing(id), submitted).await
 }
 
-async fn load(app: &App, user: &Visitor, subject: Subject) -> Result<ResourceForm, PageError> {
+async fn load(app: &App, user: &Visitor, subject: Subject) -> Result<ResourceForm, Problem> {
+    let id = match &subject {
+        Subject::New(_) => None,
+        Subject::Existing(id) => Some(id.as_str()),
+    };
+    Rights::of(app, user).await?.require_change("resources", id)?;
+
     let describe = |name: &str| agents::describe(&agents::installed(name)?);
-    Ok(app
-        .daemon
+    app.daemon
         .run(&user.name, move |cluster| ResourceForm::of(&cluster.cib()?, subject, describe))
-        .await?)
+        .await
 }
 
 async fn show(app: &App, user: &Visitor, subject: Subject) -> Answer {
@@ -119,33 +127,33 @@ async fn show(app: &App, user: &Visitor, subject: Subject) -> Answer {
     Ok(render(&FormPage { frame, form, error: None })?.into_response())
 }
 
-async fn submit(app: &App, user: Visitor, subject: Subject, mut submitted: Submitted) -> Answer {
+async fn submit(
+    app: &App,
+    user: Visitor,
+    uri: Uri,
+    subject: Subject,
+    mut submitted: Submitted,
+) -> Answer {
     let (frame, mut form) = (Frame::new(app, &user, "overview"), load(app, &user, subject).await?);
-    let mut agreed = submitted.remove("version");
+    let step = Step::new(uri, submitted.remove(replays::FIELD));
     form.fill(&submitted);
     if submitted.contains_key("back") {
         return Ok(render(&FormPage { frame, form, error: None })?.into_response());
     }
     let caller = Caller::new(app, user);
-    let write = |version: Option<String>| {
-        let (form, caller) = (form.clone(), caller.clone());
-        Writer { caller, dry_run: version.is_none(), version }
-            .change(move |_, cib| change::operation(&form, cib))
-    };
-    let mut answer = write(agreed.clone()).await;
-    let is_outdated =
-        matches!(&answer, Err(problem) if problem.code() == StatusCode::PRECONDITION_FAILED);
-    if is_outdated {
-        (agreed, answer) = (None, write(None).await);
-    }
-    Ok(match answer {
-        Ok(Written(change)) if agreed.is_some() => {
+    let outcome = step.take(&caller, |writer| {
+        let form = form.clone();
+        writer.change(move |_, cib| change::operation(&form, cib))
+    });
+    let outcome = outcome.await;
+
+    Ok(match outcome {
+        Ok(Outcome::Done(change)) => {
             let id = utf8_percent_encode(form.id(), NON_ALPHANUMERIC);
-            let version = if change.applied { &*change.version } else { "" };
-            Redirect::to(&format!("/resources/{id}?done={version}")).into_response()
+            confirmation::done(&format!("/resources/{id}"), &change)
         }
-        Ok(Written(change)) => {
-            render(&PreviewPage { frame, form, submitted, change, is_outdated })?.into_response()
+        Ok(Outcome::Preview(preview)) => {
+            render(&PreviewPage { frame, form, submitted, preview })?.into_response()
         }
         Err(problem) => {
             let page = FormPage { frame, form, error: Some(problem.to_string()) };

@@ -1,18 +1,20 @@
-//! Shared page infrastructure: layout, authentication and error pages.
+//! Shared page infrastructure: layout and authentication.
 
 use std::time::Duration;
 
 use admin_ops::Cluster;
 use askama::Template;
 use axum::extract::FromRequestParts;
-use axum::http::StatusCode;
 use axum::http::request::Parts;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use cib_store::acl::Scope;
 use tokio::time::timeout;
 
-use crate::access::User;
+use crate::access::{User, random_text};
 use crate::app::App;
+use crate::consoles::Console;
+use crate::previews::PREFIX;
 use crate::problem::Problem;
 
 const NAME_TIMEOUT: Duration = Duration::from_secs(2);
@@ -48,16 +50,18 @@ pub(super) struct MenuEntry {
 /// The layout data around a page's content.
 #[derive(Default)]
 pub(super) struct Frame {
-    /// `None` before login. The name is empty on error pages, which do not know it.
+    /// `None` before login.
     pub(super) user: Option<String>,
-    /// `None` if the user's rights are not known, as on error pages.
+    /// `None` if the user's rights are not known.
     scope: Option<Scope>,
-    /// The cluster's name; unknown before login and on error pages.
+    /// The cluster's name; unknown before login.
     pub(super) cluster: Option<String>,
     /// The menu entry of this page or its parent.
     pub(super) entry: &'static str,
     /// The names of other clusters, and the addresses of their consoles.
     pub(super) clusters: Vec<(String, String)>,
+    /// The consoles of the other nodes.
+    pub(super) consoles: Vec<Console>,
 }
 
 impl Frame {
@@ -70,6 +74,15 @@ impl Frame {
             cluster: app.name.get().cloned(),
             entry,
             clusters: clusters.collect(),
+            consoles: app.consoles.others(),
+        }
+    }
+
+    /// A frame that needs no answer from the daemon.
+    pub(super) fn of_session(app: &App, headers: &HeaderMap) -> Frame {
+        match app.access.session(headers) {
+            Some((name, scope)) => Frame::new(app, &Visitor { name, scope }, ""),
+            None => Frame::default(),
         }
     }
 
@@ -87,6 +100,11 @@ impl Frame {
         let scope = self.scope.unwrap_or(Scope::Part);
         MENU.iter().filter(|entry| entry.needs <= scope).collect()
     }
+}
+
+/// A confirmation for a button without a preview, so that a second click gets the result of the first.
+pub(super) fn once() -> String {
+    random_text().map(|text| format!("{PREFIX}{text}")).unwrap_or_default()
 }
 
 /// A user of the console.
@@ -120,8 +138,13 @@ impl FromRequestParts<App> for ConsoleUser {
             Ok(User { name }) => {
                 learn_cluster_name(app).await;
                 match app.daemon.scope_if_known(&name).await {
-                    Ok(scope) => Ok(ConsoleUser(Visitor { name, scope })),
-                    Err(problem) => Err(PageError(problem).into_response()),
+                    Ok(scope) => {
+                        if let Some(scope) = scope {
+                            app.access.remember(&parts.headers, scope);
+                        }
+                        Ok(ConsoleUser(Visitor { name, scope }))
+                    }
+                    Err(problem) => Err(problem.into_response()),
                 }
             }
             Err(problem) if problem.code() == StatusCode::UNAUTHORIZED => {
@@ -130,7 +153,7 @@ impl FromRequestParts<App> for ConsoleUser {
                 let back = back.replace('%', "%25").replace('&', "%26").replace('+', "%2B");
                 Err(Redirect::to(&format!("/login?next={back}")).into_response())
             }
-            Err(problem) => Err(PageError(problem).into_response()),
+            Err(problem) => Err(problem.into_response()),
         }
     }
 }
@@ -144,67 +167,15 @@ async fn learn_cluster_name(app: &App) {
     }
 }
 
-/// A rendered page or an error.
-pub(super) type PageResult = Result<Html<String>, PageError>;
+/// A rendered page, or an error that [`super::errors`] turns into one.
+pub(super) type PageResult = Result<Html<String>, Problem>;
 
 /// Renders a page's template.
 pub(super) fn render(page: &impl Template) -> PageResult {
     page.render().map(Html).map_err(|error| {
         let text = format!("cannot render this page: {error}");
-        PageError(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, text))
+        Problem::new(StatusCode::INTERNAL_SERVER_ERROR, text)
     })
-}
-
-/// An error page.
-pub(super) struct PageError(pub(super) Problem);
-
-impl From<Problem> for PageError {
-    fn from(problem: Problem) -> PageError {
-        PageError(problem)
-    }
-}
-
-#[derive(Template)]
-#[template(path = "problem.html")]
-struct ProblemPage {
-    frame: Frame,
-    title: &'static str,
-    advice: &'static str,
-    problem: Problem,
-}
-
-impl IntoResponse for PageError {
-    fn into_response(self) -> Response {
-        let PageError(problem) = self;
-        let status = problem.code();
-        let (title, advice) = match status {
-            StatusCode::SERVICE_UNAVAILABLE
-            | StatusCode::GATEWAY_TIMEOUT
-            | StatusCode::BAD_GATEWAY => (
-                "The cluster is not responding on this node",
-                "Resources on other nodes are not affected, and you can use those nodes' consoles. For \
-                 details, see 'systole status' and the system log on this node. This page refreshes every \
-                 few seconds.",
-            ),
-            StatusCode::FORBIDDEN => (
-                "Permission denied",
-                "The cluster's access control lists (ACLs) determine what each user can view and change. \
-                 A role with write access to the whole CIB gives a user the whole console.",
-            ),
-            StatusCode::NOT_FOUND => (
-                "Not found",
-                "The object may have been removed or renamed. The overview lists the current resources and \
-                 nodes.",
-            ),
-            _ => ("The request failed", "The overview shows the current state."),
-        };
-        // Only logged-in users get here; others see the login form.
-        let frame = Frame { user: Some(String::new()), ..Frame::default() };
-        match render(&ProblemPage { frame, title, advice, problem }) {
-            Ok(page) => (status, page).into_response(),
-            Err(PageError(problem)) => problem.into_response(),
-        }
-    }
 }
 
 #[cfg(test)]
@@ -220,12 +191,5 @@ mod tests {
         assert_eq!(paths(Some(Scope::ReadsAll)), ["/", "/graph", "/procedures"]);
         assert_eq!(paths(None), paths(Some(Scope::Part)));
         assert_eq!(paths(Some(Scope::Administrator)).len(), MENU.len());
-    }
-
-    #[tokio::test]
-    async fn error_page_offers_logout_without_a_name() {
-        let page = PageError(Problem::new(StatusCode::NOT_FOUND, "gone")).into_response();
-        let page = axum::body::to_bytes(page.into_body(), usize::MAX).await.unwrap();
-        assert!(String::from_utf8_lossy(&page).contains(">Log out</button>"));
     }
 }

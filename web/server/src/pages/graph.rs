@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use askama::Template;
 use axum::extract::{Query, State as Shared};
 
-use super::action::After;
+use super::confirmation::After;
 use super::constraint;
 use super::frame::{ConsoleUser, Frame, PageResult, render};
 use super::rights::Rights;

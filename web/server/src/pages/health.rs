@@ -1,7 +1,7 @@
 //! Colours and words for the health of a cluster and its resources.
 
 use admin_ops::state::status::health::{Health, State};
-use admin_ops::state::status::{Instances, Note, Resource};
+use admin_ops::state::status::{Instances, Note, Resource, ResourceState};
 
 use super::severity::Severity;
 
@@ -14,6 +14,12 @@ pub(super) fn active(resource: &Resource) -> (usize, usize) {
     parts.fold((0, 0), |sum, part| (sum.0 + part.0, sum.1 + part.1))
 }
 
+/// Whether nothing of a resource is known to run, but something may.
+fn is_unknown(resource: &Resource) -> bool {
+    let leaves = resource.leaves();
+    active(resource).0 == 0 && leaves.iter().any(|leaf| leaf.state == ResourceState::Unknown)
+}
+
 /// The severity of a resource's state, including its members.
 pub(super) fn tone(resource: &Resource) -> Severity {
     let instances = resource.instances.as_ref();
@@ -21,6 +27,8 @@ pub(super) fn tone(resource: &Resource) -> Severity {
         Severity::Bad
     } else if resource.is_transitioning() {
         Severity::Busy
+    } else if is_unknown(resource) {
+        Severity::Warning
     } else if !resource.down().is_empty() {
         Severity::Bad
     } else if active(resource).0 == 0 {
@@ -37,6 +45,7 @@ pub(super) fn tone(resource: &Resource) -> Severity {
 /// A resource's state and notes.
 pub(super) fn words(resource: &Resource) -> String {
     let state = match (&resource.instances, active(resource)) {
+        _ if is_unknown(resource) => "Unknown".to_owned(),
         (Some(instances), _) if instances.expected == 0 => "Stopped".to_owned(),
         (Some(instances), _) => instances.to_string(),
         _ if resource.members.is_empty() => resource.state.to_string(),

@@ -11,7 +11,7 @@ use axum::http::StatusCode;
 use crm_history::{Action, Change, Entry, Transition};
 use serde::Deserialize;
 
-use super::action::After;
+use super::confirmation::After;
 use super::frame::{ConsoleUser, Frame, PageResult, render};
 use super::severity::Severity;
 use super::time::Timestamp;
@@ -87,7 +87,7 @@ pub(super) async fn show(
     });
     let Some((mut entries, mut fences, context)) = read.await? else {
         let text = "the history cannot be filtered by ACLs, so only unrestricted users can view it";
-        return Err(Problem::new(StatusCode::FORBIDDEN, text).into());
+        return Err(Problem::new(StatusCode::FORBIDDEN, text));
     };
     entries.retain(|entry| context.is_of_interest(entry));
     context.complete_outages(&mut entries);

@@ -8,10 +8,11 @@ use axum::response::{IntoResponse, Redirect, Response};
 use crm_api::Login;
 use serde::Deserialize;
 
-use super::frame::{ConsoleUser, Frame, PageError, PageResult, render};
+use super::frame::{Frame, PageResult, render};
 use crate::access;
 use crate::app::App;
 use crate::connections::Peer;
+use crate::problem::Problem;
 
 #[derive(Template)]
 #[template(path = "login.html")]
@@ -63,7 +64,7 @@ pub(super) async fn log_in(
     method: Method,
     headers: HeaderMap,
     Form(LoginForm { user, password, next }): Form<LoginForm>,
-) -> Result<Response, PageError> {
+) -> Result<Response, Problem> {
     access::check_csrf(&method, &headers)?;
     let next = local_path(next);
     let login = Login { user: user.clone(), password };
@@ -78,14 +79,15 @@ pub(super) async fn log_in(
     }
 }
 
-/// Ends the session.
+/// Ends the session, if there is one. That needs neither the daemon nor an enabled account.
 pub(super) async fn log_out(
     State(app): State<App>,
-    _visitor: ConsoleUser,
+    method: Method,
     headers: HeaderMap,
-) -> Response {
+) -> Result<Response, Problem> {
+    access::check_csrf(&method, &headers)?;
     let cookie = access::log_out(&app.access, &headers);
-    ([(header::SET_COOKIE, cookie)], Redirect::to("/login")).into_response()
+    Ok(([(header::SET_COOKIE, cookie)], Redirect::to("/login")).into_response())
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use cib_xml::{Doc, Node};
 use serde::Deserialize;
 
 use super::frame::{ConsoleUser, Frame, PageResult, render};
+use super::rights::Rights;
 use super::state::State;
 use crate::app::App;
 
@@ -69,6 +70,7 @@ impl From<Submitted> for NewConstraint {
 }
 
 pub(super) async fn show(Shared(app): Shared<App>, ConsoleUser(user): ConsoleUser) -> PageResult {
+    Rights::of(&app, &user).await?.require_change("constraints", None)?;
     let state = app.daemon.run(&user.name, State::read).await?;
     render(&Page {
         frame: Frame::new(&app, &user, "graph"),

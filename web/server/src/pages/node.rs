@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use cib_model::redaction;
 use crm_api::LinkHealth;
 
-use super::action::After;
+use super::confirmation::After;
 use super::frame::{ConsoleUser, Frame, PageResult, render};
 use super::rights::Rights;
 use super::severity::Severity;
@@ -62,7 +62,7 @@ pub(super) async fn show(
             Some(node) => format!("no details are available for node {name}: {}", node.state),
             None => format!("node {name} does not exist"),
         };
-        return Err(Problem::new(StatusCode::NOT_FOUND, text).into());
+        return Err(Problem::new(StatusCode::NOT_FOUND, text));
     };
     let ready = readiness.iter().find(|ready| ready.node == name);
     let peers = state.ring.iter().flat_map(|ring| &ring.health.peers);
@@ -80,7 +80,7 @@ pub(super) async fn show(
         state: node.state.to_string(),
         is_dc: node.dc,
         done: after.done,
-        may_change: rights.may_change("nodes", Some(&view.id)),
+        may_change: rights.may_change_node(&name),
         may_fence: rights.may_fence(&name),
         is_standby: view.standby,
         is_maintained: view.maintenance,

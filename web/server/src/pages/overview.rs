@@ -3,12 +3,13 @@
 mod nodes;
 mod rows;
 
+use admin_ops::drill::{self, Step};
 use admin_ops::state::status::Witness;
 use admin_ops::state::status::health::{Code, Command, Group, Problem, grouped};
 use askama::Template;
 use axum::extract::{Query, State as Shared};
 
-use super::action::After;
+use super::confirmation::After;
 use super::databases;
 use super::frame::{ConsoleUser, Frame, PageResult, render};
 use super::health::overall;
@@ -29,7 +30,10 @@ struct Page {
     tone: Severity,
     verdict: String,
     matters: Vec<ProblemEntry>,
+    /// The steps of drills that have failed and still count, each with the id of its report.
+    failed_steps: Vec<(String, Step)>,
     quorum: String,
+    has_quorum: bool,
     forecast: Option<admin_ops::judge::forecast::Table>,
     nodes: Vec<nodes::Card>,
     witness: Option<(Severity, Witness)>,
@@ -99,7 +103,9 @@ pub(super) async fn show(
     let read = app.daemon.run(&user.name, move |cluster| {
         let state = State::read(cluster)?;
         let databases = databases::read(cluster, &state, |_| reads_everything);
-        let forecast = if reads_everything { super::forecast::read(cluster) } else { None };
+        // Without quorum, this node does not know the state on which a forecast would rest.
+        let has_forecast = reads_everything && state.status.quorate;
+        let forecast = if has_forecast { super::forecast::read(cluster) } else { None };
         Ok((state, databases, forecast))
     });
     let (mut state, databases, forecast) = read.await?;
@@ -126,18 +132,27 @@ pub(super) async fn show(
         (severity, witness)
     });
 
+    let failed_steps = drill::failed_steps(&state.cib);
+    let (mut tone, mut verdict) = (overall(health), health.summary.clone());
+    if !failed_steps.is_empty() {
+        tone = tone.max(Severity::Warning);
+        verdict = format!("A drill has failed. {verdict}");
+    }
+
     render(&Page {
         frame: Frame::new(&app, &user, "overview"),
         cluster: state.status.cluster.clone(),
         done: after.done,
         may_create: rights.may_change("resources", None),
-        tone: overall(health),
-        verdict: health.summary.clone(),
+        tone,
+        verdict,
+        failed_steps,
         matters: grouped(&health.problems)
             .iter()
             .map(|group| ProblemEntry::of(group, &rights))
             .collect(),
         quorum,
+        has_quorum: state.status.quorate,
         forecast,
         nodes: nodes::cards(&state),
         witness,

@@ -10,11 +10,12 @@ use axum::extract::{Form, State};
 use axum::response::Redirect;
 use serde::Deserialize;
 
-use super::frame::{ConsoleUser, Frame, PageError, PageResult, render};
+use super::frame::{ConsoleUser, Frame, PageResult, render};
 use super::severity::Severity;
 use super::time::Timestamp;
 use crate::app::App;
 use crate::caller::Caller;
+use crate::problem::Problem;
 
 /// The ids of the procedures that an administrator sees in more detail below the list.
 const WITH_OWN_SECTION: [&str; 2] = ["reboot", "update"];
@@ -70,7 +71,7 @@ pub(super) async fn act(
     State(app): State<App>,
     ConsoleUser(user): ConsoleUser,
     Form(Decision { procedure, action }): Form<Decision>,
-) -> Result<Redirect, PageError> {
+) -> Result<Redirect, Problem> {
     let caller = Caller::new(&app, user);
     let acted = caller.reply(move |cluster| {
         intervention::act(cluster, &procedure, action, DisruptionPolicy::NOW)

@@ -6,11 +6,12 @@ use askama::Template;
 use axum::extract::State as Shared;
 use axum::response::Redirect;
 
-use super::frame::{ConsoleUser, Frame, PageError, PageResult, render};
+use super::frame::{ConsoleUser, Frame, PageResult, render};
 use super::severity::Severity;
 use super::time::Timestamp;
 use crate::api::verification::simulation_slot;
 use crate::app::App;
+use crate::problem::Problem;
 
 #[derive(Template)]
 #[template(path = "readiness.html")]
@@ -61,7 +62,7 @@ pub(super) async fn show(Shared(app): Shared<App>, ConsoleUser(user): ConsoleUse
 pub(super) async fn check(
     Shared(app): Shared<App>,
     ConsoleUser(user): ConsoleUser,
-) -> Result<Redirect, PageError> {
+) -> Result<Redirect, Problem> {
     app.daemon.run(&user.name, readiness::recheck).await?;
     Ok(Redirect::to("/readiness"))
 }

@@ -1,8 +1,10 @@
-//! The resource page: placement, operations and failures.
+//! The resource page: the service that it provides, its placement, operations and failures.
 
 use std::collections::BTreeSet;
 
 use admin_ops::configure::resource::{self, find};
+use admin_ops::drill::Report;
+use admin_ops::judge::service::Service;
 use admin_ops::shared::edit::{KINDS, shown_pairs_of};
 use admin_ops::state::explain;
 use admin_ops::syntax::entry;
@@ -16,13 +18,13 @@ use crm_history::Entry;
 use crm_scheduler::explain::Explanation;
 use crm_scheduler::overview::{Overview, RscView};
 
-use super::action::After;
+use super::confirmation::After;
 use super::frame::{ConsoleUser, Frame, PageResult, render};
 use super::rights::Rights;
 use super::severity::Severity;
-use super::state::State;
+use super::state::{State, family};
 use super::time::{Timestamp, duration};
-use super::{constraint, databases, health};
+use super::{constraint, databases, health, service};
 use crate::app::App;
 use crate::record::{self, RECENT, durations};
 
@@ -34,6 +36,9 @@ struct Page {
     kind: String,
     part_of: Option<String>,
     why: Explanation,
+    /// Not `service`, which the template of a bundle's containers uses.
+    known: Service,
+    drill: Option<Report>,
     /// The state of a top-level resource.
     health: Option<(Severity, String)>,
     /// The resources that a group, clone or bundle contains.
@@ -96,16 +101,16 @@ pub(super) async fn show(
     let sees_all = user.reads_everything();
     // An explanation computes many plans, which must not block other requests.
     let read = app.daemon.run(&user.name, move |cluster| {
-        let state = State::read(cluster)?;
+        let (state, known) = State::with_service(cluster, &asked)?;
         let why = explain::of(state.cib.clone(), &asked, None)?;
         let mut containers = application::of_bundle(&state.cib, &state.view, &asked);
         application::add_usage(cluster, containers.as_mut_slice());
         let related = find(&state.cib, &asked).map(family).unwrap_or_default();
         let databases = databases::read(cluster, &state, |id| sees_all && related.contains(id));
         let record = record::newest(cluster, RECENT)?.unwrap_or_default();
-        Ok((state, record, why, containers, databases))
+        Ok((state, known, record, why, containers, databases))
     });
-    let (state, record, why, containers, databases) = read.await?;
+    let (state, known, record, why, containers, databases) = read.await?;
     let update = admin_ops::operate::update::latest(&state.cib)
         .filter(|update| !update.has_ended() && update.resources.contains(&id));
     let element = find(&state.cib, &id).ok();
@@ -113,11 +118,10 @@ pub(super) async fn show(
     let above =
         element.and_then(|element| element.parent()).filter(|above| above.name() != "resources");
     let ids = element.map(family).unwrap_or_default();
-    let history_id = ids.iter().find(|id| rights.may_clean_up(id));
     let may = Permissions {
         change: element.is_some() && rights.may_change("resources", Some(&id)),
         place: rights.may_change("constraints", None),
-        clean_up: history_id.is_some(),
+        clean_up: rights.may_clean_up_part_of(&id),
     };
     let up = state.view.nodes.iter().filter(|node| node.online && !node.standby);
     let here = state.view.resources.iter().filter(|rsc| *rsc.shown_id == *id || *rsc.def.id == *id);
@@ -135,6 +139,8 @@ pub(super) async fn show(
         kind: element.and_then(entry::agent).unwrap_or_else(|| kind.to_owned()),
         part_of: above.and_then(|above| above.attr("id")).map(str::to_owned),
         why,
+        known,
+        drill: service::last_drill(&state.cib, |id| ids.contains(id)),
         containers,
         databases,
         application: application::containing(&state.cib, &id).map(str::to_owned),
@@ -164,13 +170,6 @@ pub(super) async fn show(
         at: Timestamp::now(),
         id,
     })
-}
-
-/// The resource with its ancestors and descendants.
-fn family(element: Node<'_>) -> BTreeSet<&str> {
-    let above = std::iter::successors(element.parent(), |above| above.parent());
-    let all = above.chain(element.descendants()).filter(|node| KINDS.contains(&node.name()));
-    all.filter_map(|node| node.attr("id")).collect()
 }
 
 /// Whether `rsc` is the resource with this id or one of its descendants.

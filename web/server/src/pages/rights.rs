@@ -1,11 +1,13 @@
 //! A user's permissions, so that pages offer only allowed actions. The daemon checks each change again.
 
+use axum::http::StatusCode;
 use cib_store::Requester;
 use cib_store::acl::{self, Access, Scope, StatePart};
 use cib_xml::Doc;
 use crm_api::Request;
 
 use super::frame::Visitor;
+use super::state::family;
 use crate::app::App;
 use crate::daemon::impersonate;
 use crate::problem::Problem;
@@ -46,6 +48,33 @@ impl Rights {
             None => Some(section),
         });
         found.is_some_and(|node| access[node.id().index()] == Access::Write)
+    }
+
+    /// Refuses a page whose action the user may not take.
+    pub(super) fn require(&self, is_permitted: bool) -> Result<(), Problem> {
+        if is_permitted {
+            return Ok(());
+        }
+        let text = format!("user {} is not permitted to make this change", self.who.user);
+        Err(Problem::new(StatusCode::FORBIDDEN, text))
+    }
+
+    pub(super) fn require_change(&self, section: &str, id: Option<&str>) -> Result<(), Problem> {
+        self.require(self.may_change(section, id))
+    }
+
+    pub(super) fn may_change_node(&self, name: &str) -> bool {
+        let mut nodes =
+            cib_model::section(self.cib.root(), "nodes").into_iter().flat_map(|all| all.children());
+        let own = nodes.find(|node| node.attr("uname") == Some(name));
+        self.may_change("nodes", own.and_then(|node| node.attr("id")))
+    }
+
+    /// Whether the user may clear the failures of a resource, or of one in it or around it.
+    pub(super) fn may_clean_up_part_of(&self, id: &str) -> bool {
+        let family =
+            admin_ops::configure::resource::find(&self.cib, id).map(family).unwrap_or_default();
+        self.may_clean_up(id) || family.iter().any(|part| self.may_clean_up(part))
     }
 
     pub(super) fn may_fence(&self, node: &str) -> bool {

@@ -1,12 +1,15 @@
 //! A snapshot of the cluster state for the pages.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use admin_ops::Cluster;
+use admin_ops::judge::service::Service;
+use admin_ops::shared::edit::KINDS;
 use admin_ops::state::status::{self, ClusterState, Resource, Status};
 use admin_ops::workloads::volume::{self, Volume};
 use cib_model::{Model, parse_op_key};
-use cib_xml::Doc;
+use cib_xml::{Doc, Node};
 use crm_api::Membership;
 use crm_scheduler::overview::Overview;
 
@@ -32,16 +35,31 @@ impl State {
     pub(super) fn read(cluster: &mut Cluster) -> anyhow::Result<State> {
         let facts = admin_ops::state::facts::state(cluster)?;
         let status = Status::of(&facts);
+        Ok(State::with_status(facts, status))
+    }
+
+    /// The state, and what it says about one service.
+    pub(super) fn with_service(
+        cluster: &mut Cluster,
+        id: &str,
+    ) -> anyhow::Result<(State, Service)> {
+        let facts = admin_ops::state::facts::for_forecast(cluster)?;
+        let status = Status::of(&facts);
+        let service = Service::of(&facts, &status, id);
+        Ok((State::with_status(facts, status), service))
+    }
+
+    fn with_status(facts: ClusterState, status: Status) -> State {
         let volumes = volume::all(&facts);
         let ClusterState { facts, view, model, .. } = facts;
-        Ok(State {
+        State {
             status,
             volumes,
             view,
             model,
             cib: Arc::unwrap_or_clone(facts.cib),
             ring: facts.membership,
-        })
+        }
     }
 
     /// The severity of a resource, including problems that its agent reports while it keeps running.
@@ -85,4 +103,11 @@ impl State {
             _ => format!("{action} on {node}, {} ago", Timestamp::of(at).ago),
         })
     }
+}
+
+/// The resource with its ancestors and descendants.
+pub(super) fn family(element: Node<'_>) -> BTreeSet<&str> {
+    let above = std::iter::successors(element.parent(), |above| above.parent());
+    let all = above.chain(element.descendants()).filter(|node| KINDS.contains(&node.name()));
+    all.filter_map(|node| node.attr("id")).collect()
 }

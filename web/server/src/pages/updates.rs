@@ -1,18 +1,19 @@
 //! The pages that begin, resume and abort a rolling update.
 
 use admin_ops::operate::update::{self, Action, Settings};
-use admin_ops::writing::preview::Changed;
 use askama::Template;
 use axum::extract::{Form, Path, State as Shared};
-use axum::http::StatusCode;
+use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
 use serde::Deserialize;
 
-use super::frame::{ConsoleUser, Frame, PageError, PageResult, render};
+use super::confirmation::{Outcome, Preview, Step};
+use super::frame::{ConsoleUser, Frame, PageResult, render};
 use crate::api::input::{Body, Params};
 use crate::api::updates::{self, New};
 use crate::app::App;
-use crate::caller::{Caller, Writer, Written};
+use crate::caller::{Caller, Condition, Writer};
+use crate::problem::Problem;
 
 #[derive(Deserialize)]
 pub(super) struct Decision {
@@ -24,8 +25,13 @@ pub(super) async fn act(
     ConsoleUser(user): ConsoleUser,
     Path(id): Path<String>,
     Form(decision): Form<Decision>,
-) -> Result<Redirect, PageError> {
-    let writer = Writer { caller: Caller::new(&app, user), dry_run: false, version: None };
+) -> Result<Redirect, Problem> {
+    let writer = Writer {
+        caller: Caller::new(&app, user),
+        dry_run: false,
+        condition: Condition::None,
+        path: String::new(),
+    };
     writer.caller.ensure_full_access().await?;
     writer
         .run(move |cluster, transaction| update::act(cluster, transaction, &id, decision.action))
@@ -42,8 +48,7 @@ pub(super) struct Fields {
     healthy_time: String,
     deadline: String,
     pause_after_first: bool,
-    /// The configuration version whose preview the user has confirmed.
-    version: Option<String>,
+    confirmation: Option<String>,
 }
 
 #[derive(Template)]
@@ -52,11 +57,11 @@ struct FormPage {
     frame: Frame,
     candidates: Vec<String>,
     fields: Fields,
-    preview: Option<Changed>,
+    preview: Option<Preview>,
     error: Option<String>,
 }
 
-async fn form_page(frame: Frame, caller: &Caller, fields: Fields) -> Result<FormPage, PageError> {
+async fn form_page(frame: Frame, caller: &Caller, fields: Fields) -> Result<FormPage, Problem> {
     caller.ensure_full_access().await?;
     let candidates = caller.reply(|cluster| Ok(update::candidates(&cluster.cib()?))).await?.0;
     Ok(FormPage { frame, candidates, fields, preview: None, error: None })
@@ -74,12 +79,13 @@ pub(super) async fn form(
 pub(super) async fn submit(
     Shared(app): Shared<App>,
     ConsoleUser(user): ConsoleUser,
+    uri: Uri,
     Form(fields): Form<Fields>,
-) -> Result<Response, PageError> {
+) -> Result<Response, Problem> {
     let frame = Frame::new(&app, &user, "procedures");
     let caller = Caller::new(&app, user);
     let given = |text: &str| Some(text.trim().to_owned()).filter(|text| !text.is_empty());
-    let new = New {
+    let new = || New {
         resource: Some(fields.resource.clone()),
         set: Some(fields.set.clone()),
         configuration: None,
@@ -89,13 +95,14 @@ pub(super) async fn submit(
             pause_after_first: fields.pause_after_first,
         },
     };
-    let (dry_run, version) = (fields.version.is_none(), fields.version.clone());
-    let mut page = form_page(frame, &caller, fields).await?;
-    let mut status = StatusCode::OK;
-    match updates::begin(Writer { caller, dry_run, version }, Body(new)).await {
-        Ok(Written(change)) if dry_run => page.preview = Some(change),
-        Ok(_) => return Ok(Redirect::to("/procedures#update").into_response()),
-        Err(problem) => (status, page.error) = (problem.code(), Some(problem.detail)),
-    }
+    let step = Step::new(uri, fields.confirmation.clone());
+    let outcome = step.take(&caller, |writer| updates::begin(writer, Body(new()))).await;
+
+    let (status, preview, error) = match outcome {
+        Ok(Outcome::Done(_)) => return Ok(Redirect::to("/procedures#update").into_response()),
+        Ok(Outcome::Preview(preview)) => (StatusCode::OK, Some(preview), None),
+        Err(problem) => (problem.code(), None, Some(problem.detail)),
+    };
+    let page = FormPage { preview, error, ..form_page(frame, &caller, fields).await? };
     Ok((status, render(&page)?).into_response())
 }

@@ -27,6 +27,8 @@ pub struct Scope {
 
 /// Builds the operation that creates the constraint of a move or ban, replacing an earlier one. It has the same
 /// id as with `crm_resource`, so that any tool's `clear` finds it.
+///
+/// A group moves as a whole, so a move also replaces what earlier ones have left on its other parts.
 pub(crate) fn place(
     cib: &Doc,
     info: &Info,
@@ -42,7 +44,11 @@ pub(crate) fn place(
     let preference = Preference { ban, rsc: id, node, role: role(cib, promoted), end };
     let new = Doc::parse(&preference.to_xml())?;
     let mut gone = vec![format!("cli-ban-{id}-on-{node}")];
-    gone.extend((!ban).then(|| format!("cli-prefer-{id}")));
+    if !ban {
+        for part in moving_together(cib, id) {
+            gone.extend([format!("cli-prefer-{part}"), format!("cli-ban-{part}-on-{node}")]);
+        }
+    }
     change(cib, |cib| {
         let constraints = cib_model::section(cib.root(), "constraints");
         let constraints = constraints.context("the CIB has no constraints")?.id();
@@ -55,6 +61,16 @@ pub(crate) fn place(
             .for_each(|location: Node<'_>| _ = cib.append_copy(constraints, location));
         Ok(())
     })
+}
+
+/// The ids of a group and its members, if `id` is one of those. Otherwise only `id`.
+pub(super) fn moving_together<'a>(cib: &'a Doc, id: &'a str) -> Vec<&'a str> {
+    let resource = find(cib, id).ok();
+    let mut candidates = resource.into_iter().chain(resource.and_then(|own| own.parent()));
+    let Some(group) = candidates.find(|element| element.name() == "group") else { return vec![id] };
+
+    let parts = std::iter::once(group).chain(group.children_named("primitive"));
+    parts.filter_map(|part| part.attr("id")).collect()
 }
 
 /// Prevents repeated moves from banning a resource from every node.

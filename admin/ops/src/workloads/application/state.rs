@@ -41,10 +41,10 @@ pub struct Application {
 }
 
 impl Application {
-    /// `healthy`, `degraded`, `down` or `stopped`: the worst state of a service.
+    /// `healthy`, `degraded`, `down`, `stopped` or `unknown`: the worst state of a service.
     pub fn condition(&self) -> &'static str {
         let has = |state: &&str| self.services.iter().any(|service| service.state == *state);
-        ["down", "degraded", "healthy"].into_iter().find(has).unwrap_or("stopped")
+        ["unknown", "down", "degraded", "healthy"].into_iter().find(has).unwrap_or("stopped")
     }
 }
 
@@ -57,7 +57,7 @@ pub struct ServiceState {
     /// The id of the bundle.
     pub id: String,
     pub image: String,
-    /// `healthy`, `degraded`, `down`, `stopped`, or `job` for one that runs only during deployments.
+    /// `healthy`, `degraded`, `down`, `stopped`, `unknown` without quorum, or `job` for one that runs only during deployments.
     pub state: String,
     /// Why it is down or degraded, with the remedy; `null` if no failure of its own is known.
     pub problem: Option<String>,
@@ -81,7 +81,7 @@ pub struct Replica {
     /// The id of its container.
     pub id: String,
     pub node: Option<String>,
-    /// `running`, `starting`, `stopping`, `failed`, `stopped`, `restarting` for one that waits for its next try, or
+    /// `running`, `starting`, `stopping`, `failed`, `stopped`, `unknown`, `restarting` for one that waits for its next try, or
     /// `exited` for one that has ended by itself.
     pub state: String,
     /// The processor and memory use as the runtime reports them, such as `1.5%` and `20MB`; `null` if unknown.
@@ -168,7 +168,7 @@ fn describe(
         name: name.to_owned(),
         healthy: services
             .iter()
-            .all(|service| !matches!(service.state.as_str(), "degraded" | "down")),
+            .all(|service| !matches!(service.state.as_str(), "degraded" | "down" | "unknown")),
         revision: latest.map(|revision| revision.number),
         modified: latest.is_some_and(|revision| revision.definition != definition),
         services,
@@ -218,11 +218,25 @@ fn service_state(cib: &Doc, view: &Overview, application: &str, service: &Servic
     let address_node =
         holder.filter(|holder| holder.state == "running").and_then(|holder| holder.node);
 
+    // Without quorum, whatever does not run here may run in another partition.
+    let is_cut_off = cib.root().attr("have-quorum").and_then(cib_model::parse_bool) == Some(false)
+        && view.nodes.iter().any(|node| !node.online);
+    let is_elsewhere = |replica: &Replica| {
+        !view.nodes.iter().any(|node| node.online && replica.node.as_deref() == Some(&*node.name))
+    };
+    if is_cut_off && !service.is_disabled() {
+        for replica in replicas.iter_mut().filter(|replica| is_elsewhere(replica)) {
+            "unknown".clone_into(&mut replica.state);
+        }
+    }
+
     let wanted = if service.is_disabled() || service.is_job() { 0 } else { replicas.len() };
     let state = if service.is_job() {
         "job"
     } else if wanted == 0 {
         "stopped"
+    } else if is_cut_off && running < wanted {
+        "unknown"
     } else if running == 0 || (address.is_some() && address_node.is_none()) {
         "down"
     } else if running < wanted || problem.is_some() {

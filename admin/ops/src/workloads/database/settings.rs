@@ -13,13 +13,12 @@ use database_workload::{Selection, Settings};
 
 use super::access_rules::AccessRules;
 use super::difference::{Difference, dropped_slots};
-use super::{
-    ProgressFn, Snapshot, find, nodes_of, parameter, parameters, reload, trial, unsafe_refusal,
-};
+use super::{ProgressFn, Snapshot, find, nodes_of, parameter, parameters, reload, unsafe_refusal};
 use crate::shared::edit::{pairs_of, refused};
 use crate::writing::disruption::{self, DisruptionPolicy};
 use crate::writing::preview;
 use crate::writing::procedure::{self, Follower};
+use crate::writing::trial::settings::{TRIED, Tried, try_on_nodes};
 use crate::{Cluster, ErrorKind};
 
 const HBA: &str = "hba";
@@ -84,8 +83,12 @@ pub fn preview_set(
     let old = find(&snapshot.cib, id)?;
     let new = find(&after, id)?;
     let mut difference = Difference::of(&snapshot, old, new, restarts);
-    if ["settings", HBA].iter().any(|name| value_of(old, name) != value_of(new, name)) {
-        let untried = trial::try_on_nodes(cluster, &snapshot, new)?;
+    if TRIED.iter().any(|name| value_of(old, name) != value_of(new, name)) {
+        let params = pairs_of(new, "instance_attributes");
+        let Tried { refusal, untried } = try_on_nodes(cluster, id, &snapshot.database, &params)?;
+        if let Some(reason) = refusal {
+            return Err(ErrorKind::Invalid.error(reason));
+        }
         if !untried.is_empty() {
             difference.effect +=
                 &format!(" The values could not be tried on {}.", untried.join(", "));

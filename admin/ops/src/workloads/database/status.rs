@@ -77,11 +77,11 @@ pub struct Archiver {
 pub struct Instance {
     /// The node.
     pub node: String,
-    /// `primary`, `standby` or `stopped`.
+    /// `primary`, `standby`, `stopped`, or `unknown` on a node that is lost or in another partition.
     pub role: String,
     /// Such as `streaming` or `copying`.
     pub state: String,
-    /// What `role` and `state` describe; `None` if the instance is stopped.
+    /// What `role` and `state` describe; `None` if the instance is stopped or unknown.
     #[serde(skip)]
     pub activity: Option<State>,
     /// The instance's timeline.
@@ -211,6 +211,7 @@ fn guarantee(durability: Durability, nodes: usize) -> &'static str {
 fn instance(snapshot: &Snapshot, database: &Database, node: String) -> Instance {
     let report = snapshot.database.reports.get(&node);
     let role = match report.map(|report| report.state) {
+        None if snapshot.cluster.is_out_of_sight(&node) => "unknown",
         None => "stopped",
         Some(State::Primary) => "primary",
         Some(_) => "standby",
@@ -224,7 +225,7 @@ fn instance(snapshot: &Snapshot, database: &Database, node: String) -> Instance 
     Instance {
         role: role.to_owned(),
         activity: report.map(|report| report.state),
-        state: report.map_or("stopped", |report| report.state.name()).to_owned(),
+        state: report.map_or(role, |report| report.state.name()).to_owned(),
         timeline: report.and_then(|report| report.position).map(|position| position.timeline),
         lag_bytes: database.lag_of(&node),
         replay_s: database.backlog_of(&node).and_then(Backlog::replay_s),
@@ -245,6 +246,9 @@ fn instance(snapshot: &Snapshot, database: &Database, node: String) -> Instance 
 }
 
 fn why_stopped(snapshot: &Snapshot, node: &str) -> Option<String> {
+    if snapshot.cluster.is_out_of_sight(node) {
+        return Some("the node cannot be reached from here".to_owned());
+    }
     if let Some(state) = snapshot.absence(node) {
         return Some(format!("the node is {state}"));
     }
@@ -274,6 +278,10 @@ fn outlook(snapshot: &Snapshot) -> (bool, String) {
             command!("systole database promote {}", id)
         );
         return (false, text);
+    }
+    if cluster.is_cut_off() && database.primary().is_none() {
+        let text = "The state is unknown: this node has no quorum, and the primary may run in another partition.";
+        return (false, text.to_owned());
     }
     if database.awaits_data() {
         if let Some((paths, _)) = database.moved_data() {

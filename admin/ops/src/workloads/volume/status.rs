@@ -83,7 +83,14 @@ fn describe(cluster: &ClusterState, service: &Service) -> Volume {
     let cib = &cluster.cib;
     let name = resources::volume_name(cib, &service.id);
     let definition = Definition::of(cib, name).ok();
-    let copies = Copies::read(cib, &cluster.replicated(&service.id));
+    let mut copies = Copies::read(cib, &cluster.replicated(&service.id));
+    if cluster.is_cut_off() {
+        let nodes = definition.iter().flat_map(Definition::nodes);
+        let is_unknown =
+            |node: &&str| cluster.is_out_of_sight(node) && !copies.states.contains_key(*node);
+        let unknown = Vec::from_iter(nodes.filter(is_unknown).map(str::to_owned));
+        copies.unknown.extend(unknown);
+    }
     let mount = definition.as_ref().and_then(|_| resources::mount(cib, name));
 
     let nodes: Vec<&str> = match &definition {

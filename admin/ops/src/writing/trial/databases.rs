@@ -16,7 +16,8 @@ use database_replication::Survey;
 use database_workload::parameters::{self, get};
 use database_workload::{database, databases, needs};
 
-use crate::state::inquiry;
+use super::settings::{self, TRIED};
+use crate::state::{facts, inquiry};
 use crate::{Cluster, model_of};
 
 /// The parameters that name programs, files, users or ports of the hosts, or that only the server can judge.
@@ -78,6 +79,36 @@ pub(super) fn try_changed_parameters(
 
         instances.retain(|instance| DEPEND_ON_HOST.iter().any(|name| instance.changes(name)));
         try_on_hosts(review, cluster, id, &instances, silent)?;
+
+        let with_new_settings =
+            instances.iter().find(|one| TRIED.iter().any(|name| one.changes(name)));
+        if review.refusals.is_empty()
+            && let Some(instance) = with_new_settings
+        {
+            try_settings(review, cluster, id, instance)?;
+        }
+    }
+    Ok(())
+}
+
+/// A survey does not start a server on existing data, so it would accept a value such as `work_mem=lots`.
+fn try_settings(
+    review: &mut Review,
+    cluster: &mut Cluster,
+    id: &str,
+    instance: &Instance,
+) -> anyhow::Result<()> {
+    let state = facts::state(cluster)?;
+    let database = database::read(&state.cib, &state.replicated(id));
+    let Some(refusal) = settings::try_on_nodes(cluster, id, &database, &instance.new)?.refusal
+    else {
+        return Ok(());
+    };
+
+    if settings::try_on_nodes(cluster, id, &database, &instance.old)?.refusal.is_none() {
+        review.refusals.push(Finding::new(Class::Impossible, refusal).in_resource(id));
+    } else {
+        review.warnings.push(Finding::new(Class::Doubtful, refusal).in_resource(id));
     }
     Ok(())
 }

@@ -47,22 +47,46 @@ pub(super) fn operation(form: &ResourceForm, before: &Doc) -> anyhow::Result<Ope
             cib = after(&cib, &set_time(&cib, id, op, key, field)?).map_err(refused)?;
         }
     }
+    if !form.is_new() && changed.iter().any(|field| field.target == Target::General) {
+        cib = regrouped(&cib, id, form.general("group"))?;
+    }
     safe_values::add(before, &mut cib)?;
     cib_store::Version::of(before).write(&mut cib);
     Ok(difference(before, &cib))
 }
 
+fn ensure_valid_name(name: &str) -> anyhow::Result<()> {
+    ensure!(
+        name.starts_with(|c: char| c.is_alphabetic() || c == '_') && xml_id(name) == name,
+        "'{name}' is not a valid name: start with a letter, and use only letters, digits, '-', '_' and '.'"
+    );
+    Ok(())
+}
+
+/// Takes a primitive out of its group, and puts it into `group` unless that is empty.
+fn regrouped(cib: &Doc, id: &str, group: &str) -> anyhow::Result<Doc> {
+    let ids = [id.to_owned()];
+    let present = find(cib, id)?.parent().filter(|parent| parent.name() == "group");
+
+    let mut cib = match present.and_then(|present| present.attr("id")) {
+        Some(present) => after(cib, &resource::ungroup(cib, present, &ids)?).map_err(refused)?,
+        None => cib.clone(),
+    };
+    if !group.is_empty() {
+        ensure_valid_name(group)?;
+        cib = after(&cib, &resource::group(&cib, group, &ids)?).map_err(refused)?;
+    }
+    Ok(cib)
+}
+
 /// Creates the resource without any parameters.
 fn creation(form: &ResourceForm, agent: &str, cib: &Doc) -> anyhow::Result<Operation> {
     let (id, group) = (form.id(), form.general("group"));
-    for name in [id].into_iter().chain(Some(group).filter(|group| !group.is_empty())) {
-        ensure!(
-            name.starts_with(|c: char| c.is_alphabetic() || c == '_') && xml_id(name) == name,
-            "'{name}' is not a valid name: start with a letter, and use only letters, digits, '-', '_' and '.'"
-        );
+    ensure_valid_name(id)?;
+    if !group.is_empty() {
+        ensure_valid_name(group)?;
     }
     ensure!(find(cib, id).is_err(), "resource '{id}' already exists: choose another name");
-    ensure!(!find(cib, group).is_ok_and(|found| found.name() != "group"), "{group} is not a group");
     let mut places = MODES.into_iter().zip([Place::Alone, Place::Clone, Place::Promotable]);
     let place = match (places.find(|(mode, _)| *mode == form.general("runs")), group) {
         (None, _) => bail!("choose where the resource runs"),

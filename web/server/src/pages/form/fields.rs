@@ -10,6 +10,7 @@ use cib_model::{
     SUPPLIED_FENCE_PARAMETERS, is_secret_name, parse_interval_ms, redaction,
 };
 use cib_xml::{Doc, Node};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// The values of a submitted form, by field name.
 pub(super) type Submitted = BTreeMap<String, String>;
@@ -57,7 +58,7 @@ impl Op {
 /// The setting that a field changes.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Target {
-    /// The name or the parent of a new resource.
+    /// The name of a new resource, where it runs, or its group.
     #[default]
     General,
     Parameter,
@@ -198,10 +199,25 @@ impl ResourceForm {
                     form.add_options(Target::Meta, CLONE_META);
                 }
                 form.add_options(Target::Meta, META);
+                form.add_group(resource);
                 form.read(resource);
             }
         }
         Ok(form)
+    }
+
+    /// Only a primitive outside of clones and bundles can join or leave a group here.
+    fn add_group(&mut self, resource: Node<'_>) {
+        let parent = resource.parent().filter(|parent| parent.name() != "resources");
+        let is_plain_group = |group: Node<'_>| {
+            group.name() == "group"
+                && group.parent().is_some_and(|above| above.name() == "resources")
+        };
+        if resource.name() == "primitive" && parent.is_none_or(is_plain_group) {
+            let help = "The resource goes to the end of this group, which is created if necessary. Empty for none.";
+            let was = parent.and_then(|group| group.attr("id")).unwrap_or_default().to_owned();
+            self.fields.push(Field { was, ..Field::new(Target::General, "group", help) });
+        }
     }
 
     fn add_options(&mut self, target: Target, options: &[OptionDef]) {
@@ -362,6 +378,16 @@ impl ResourceForm {
 
     pub(super) fn is_new(&self) -> bool {
         matches!(self.subject, Subject::New(_))
+    }
+
+    /// Where the form is sent. Its page may have another address, as the result of a slow action does.
+    pub(super) fn path(&self) -> String {
+        match &self.subject {
+            Subject::New(agent) => {
+                format!("/new-resource?agent={}", utf8_percent_encode(agent, NON_ALPHANUMERIC))
+            }
+            Subject::Existing(id) => format!("/resources/{id}/edit"),
+        }
     }
 
     pub(super) fn id(&self) -> &str {

@@ -66,6 +66,7 @@ fn mistakes_are_named() {
     for (typed, error) in [
         (&[("new-name", "a b")][..], "not a valid name"),
         (&[("new-name", "vip")], "already exists"),
+        (&[("new-group", "pg")], "cannot both be named 'pg'"),
         (&[("new-group", "vip")], "vip is not a group"),
         (&[("new-group", "web"), ("new-runs", MODES[1])], "clone the group"),
         (&[("op-start-timeout", "5x")], "start timeout: '5x'"),
@@ -102,6 +103,16 @@ fn the_page_has_no_stored_secret_and_no_foreign_markup() {
         FormPage { frame: Frame::default(), form: existing(&cib), error: None }.render().unwrap();
     assert!(!page.contains("s3cret") && !page.contains("<b>"), "{page}");
     assert!(page.contains("value=\"yes\" selected"), "{page}");
+}
+
+#[test]
+fn an_edit_moves_a_resource_into_and_out_of_groups() {
+    let mut cib = created(&[]).unwrap();
+    for (typed, parent) in [("first", Some("first")), ("second", Some("second")), ("", None)] {
+        cib = send(&existing(&cib), &cib, &[("new-group", typed)]).unwrap();
+        assert_eq!(cib.root().find_id("pg").unwrap().parent().unwrap().attr("id"), parent);
+    }
+    assert!(cib.root().find_id("first").is_none(), "an empty group is deleted");
 }
 
 #[test]
