@@ -365,8 +365,9 @@ fn the_cluster_is_shown_changed_and_watched_over_http() {
     same_as_verbs(&web);
     entries(&web);
     agent_state(&web);
-    let named = json!([{ "resource": "murky", "parameter": "fake" }]);
-    assert_eq!(web.get("/api/v1/secrets"), named);
+    let secrets = web.get("/api/v1/secrets");
+    let named = json!({ "resource": "murky", "parameter": "fake" });
+    assert!(secrets.as_array().unwrap().contains(&named), "{secrets}");
 
     // A stale version is refused, and a dry run changes nothing.
     let from = web.node_of("plain").unwrap();

@@ -46,6 +46,7 @@ mod files;
 mod health;
 mod log;
 mod metrics;
+mod once;
 mod pages;
 mod previews;
 mod problem;

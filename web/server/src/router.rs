@@ -11,7 +11,7 @@ use axum::routing::any;
 
 use crate::app::App;
 use crate::problem::Problem;
-use crate::{api, health, metrics, pages, replays};
+use crate::{api, health, metrics, once, pages};
 
 /// Maximum request body size.
 const BODY_BYTES: usize = 4 << 20;
@@ -39,10 +39,10 @@ pub(crate) fn of(app: App, open_metrics: bool) -> Router {
         .merge(metrics::routes(&app, open_metrics))
         .nest("/api/v1", api::routes())
         .route("/api/{*rest}", any(not_found))
-        .layer(from_fn_with_state(app.clone(), replays::once))
+        .layer(from_fn_with_state(app.clone(), once::run))
         .layer(from_fn(limit_time));
     let console = pages::routes()
-        .layer(from_fn_with_state(app.clone(), replays::once))
+        .layer(from_fn_with_state(app.clone(), once::run))
         .layer(from_fn(limit_time))
         .layer(from_fn_with_state(app.clone(), pages::errors::present));
 

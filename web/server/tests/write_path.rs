@@ -170,6 +170,8 @@ impl Daemon {
                 | Request::Readiness
                 | Request::Absences
                 | Request::CibProblems
+                | Request::Inquire(_)
+                | Request::QueryAttributes { .. }
                 | Request::Procedures => Response::Failed {
                     code: crm_api::exit::PROTOCOL,
                     reason: "holds and limits do not depend on this".to_owned(),

@@ -139,6 +139,6 @@ fn only_the_field_with_the_focus_is_left_alone() {
     assert_eq!(browser.script("return document.getElementById('node').value"), chosen);
 
     // The daemon hangs, but the server answers.
-    cluster.signal("node1", "systole", Signal::SIGSTOP).unwrap();
+    cluster.signal("node1", "systole daemon", Signal::SIGSTOP).unwrap();
     browser.wait_text("The cluster is not responding on this node");
 }

@@ -1,13 +1,28 @@
 //! The page of a service, and a drill that fails on one node.
 
-use super::{Browser, start};
+use std::os::unix::fs::PermissionsExt;
+use std::time::Duration;
 
+use tests_lab::Cluster;
+
+use super::{Browser, OPTIONS, wait_healthy};
+
+const DRILL_TIME: Duration = Duration::from_secs(600);
+/// The agent for a process, with a reload.
+const AGENT: &str =
+    "#!/bin/sh\n[ \"$1\" = reload ] || exec /usr/lib/ocf/resource.d/systole/process \"$@\"\n";
 const SERVER: &str = "'command=/usr/bin/python3 -m http.server 80 --directory /run/site'";
 
 #[test]
 #[ignore = "needs root and packages"]
 fn a_service_has_one_page_and_its_failed_drill_is_seen_everywhere() {
-    let cluster = start();
+    let directory = tempfile::tempdir().unwrap();
+    let agent = directory.path().join("site");
+    std::fs::write(&agent, AGENT).unwrap();
+    std::fs::set_permissions(&agent, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let lab = Cluster::lab("console", 3).file("/usr/lib/ocf/resource.d/lab/site", &agent);
+    let cluster = Cluster::with_web_on(lab, OPTIONS);
+    wait_healthy(&cluster);
     cluster.make_fence_devices();
     for node in cluster.nodes() {
         cluster.sh(node, "mkdir -p /run/site /etc/site && echo shop | tee /run/site/index.html >/etc/site/conf").unwrap();
@@ -15,9 +30,7 @@ fn a_service_has_one_page_and_its_failed_drill_is_seen_everywhere() {
     cluster.must("node1", "resource create www-ip ocf:systole:vip ip=10.77.0.100 --group www");
     cluster.follow(
         "node1",
-        &format!(
-            "systole resource create www-server ocf:systole:process {SERVER} op monitor interval=2s"
-        ),
+        &format!("systole resource create www-server ocf:lab:site {SERVER} op monitor interval=2s"),
     );
     cluster.must("node1", "constraint location www prefers node1=10");
     let browser = Browser::start(&cluster);
@@ -105,5 +118,3 @@ fn fail_a_drill(browser: &Browser<'_>) {
     browser.click("link text", "Report");
     browser.wait_text("The drill has FAILED");
 }
-
-const DRILL_TIME: std::time::Duration = std::time::Duration::from_secs(600);

@@ -88,10 +88,9 @@ pub(crate) async fn show(State(app): State<App>, user: User) -> Result<Json<Sess
 )]
 pub(crate) async fn end(
     State(app): State<App>,
-    method: Method,
+    _user: User,
     headers: HeaderMap,
-) -> Result<WithCookie<StatusCode>, Problem> {
-    access::check_csrf(&method, &headers)?;
+) -> WithCookie<StatusCode> {
     let cookie = access::log_out(&app.access, &headers);
-    Ok(([(header::SET_COOKIE, cookie)], StatusCode::NO_CONTENT))
+    ([(header::SET_COOKIE, cookie)], StatusCode::NO_CONTENT)
 }

@@ -23,8 +23,8 @@ use super::frame::{ConsoleUser, Frame, Visitor, render};
 use super::rights::Rights;
 use crate::app::App;
 use crate::caller::Caller;
+use crate::once;
 use crate::problem::Problem;
-use crate::replays;
 
 type Answer = Result<Response, Problem>;
 
@@ -135,7 +135,7 @@ async fn submit(
     mut submitted: Submitted,
 ) -> Answer {
     let (frame, mut form) = (Frame::new(app, &user, "overview"), load(app, &user, subject).await?);
-    let step = Step::new(uri, submitted.remove(replays::FIELD));
+    let step = Step::new(uri, submitted.remove(once::FIELD));
     form.fill(&submitted);
     if submitted.contains_key("back") {
         return Ok(render(&FormPage { frame, form, error: None })?.into_response());

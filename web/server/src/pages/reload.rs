@@ -15,7 +15,7 @@ use crate::app::App;
 use crate::caller::Caller;
 use crate::problem::Problem;
 
-const NOTE: &str = "A service that cannot reload is restarted. If a test, the reload or the check fails, the former files \
+const NOTE: &str = "A systemd unit that cannot reload is restarted. If a test, the reload or the check fails, the former files \
     are put back.";
 
 #[derive(Template)]
