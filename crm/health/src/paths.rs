@@ -4,26 +4,43 @@
 //! another one. If it is closed on all, the firewalls may well have a rule for the clients alone.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use cib_model::{Model, Time};
 use cib_xml::Doc;
 use common_text::command;
 use crm_api::faults::{LINK_DOWN, SMALL_MTU};
 use crm_procedures::Workloads;
 use crm_readiness::paths::{ATTRIBUTE, Closed, Findings, Narrow, Need, Place, Port, Purpose};
-use crm_scheduler::overview::Overview;
+use crm_scheduler::overview::{Overview, overview};
 use crm_service::{Code, Problem, Remedy};
 
 use crate::names::list;
 use crate::servers::addresses::Addresses;
 use crate::servers::findings::addresses_before;
-use crate::servers::{Server, allowed_nodes};
+use crate::servers::{self, Server, allowed_nodes};
 use crate::services::{self, is_up, parameters};
 
 /// The MTU that every Ethernet has.
 const STANDARD_MTU: u32 = 1500;
 
+/// The servers of a CIB, as one node has to see them, and the ports that it needs for all its services.
+pub fn with_servers(
+    workloads: Workloads,
+    cib: &Arc<Doc>,
+    now: Time,
+    node: &str,
+) -> (Vec<Server>, Vec<Need>) {
+    let view = overview(Arc::new(Model::from_doc(cib, now)), now);
+    let node = view.nodes.iter().position(|known| *known.name == *node);
+
+    let servers = servers::all(cib, &view, node);
+    let needs = node.map(|node| needs(workloads, cib, &view, node, &servers));
+    (servers, needs.unwrap_or_default())
+}
+
 /// What a node needs for its ordinary `servers` and its replicated services.
-pub(crate) fn needs(
+fn needs(
     workloads: Workloads,
     cib: &Doc,
     view: &Overview,

@@ -4,39 +4,21 @@ pub(crate) mod addresses;
 pub(crate) mod findings;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use cib_model::known_agents::{self, AgentKind};
 use cib_model::known_servers::{self, Test};
 use cib_model::server_settings::{self, Settings};
-use cib_model::{Attrs, INFINITY, Model, ResourceDef, Role, Time, text};
+use cib_model::{Attrs, INFINITY, ResourceDef, Role, text};
 use cib_xml::Doc;
 use crm_executor::Agent;
-use crm_procedures::Workloads;
-use crm_readiness::paths::Need;
-use crm_scheduler::overview::{NodeSort, Overview, RscView, overview};
+use crm_scheduler::overview::{NodeSort, Overview, RscView};
 pub use crm_servers::Server;
 
 use self::addresses::Addresses;
 use crate::services::{self, Service, lineage, parameters};
 
-/// The servers of a CIB, as one node has to see them, and the ports that it needs for all its services.
-pub fn list(
-    workloads: Workloads,
-    cib: &Arc<Doc>,
-    now: Time,
-    node: &str,
-) -> (Vec<Server>, Vec<Need>) {
-    let view = overview(Arc::new(Model::from_doc(cib, now)), now);
-    let node = view.nodes.iter().position(|known| *known.name == *node);
-
-    let servers = all(cib, &view, node);
-    let needs = node.map(|node| crate::paths::needs(workloads, cib, &view, node, &servers));
-    (servers, needs.unwrap_or_default())
-}
-
-/// With the parameters that they have on `node`.
+/// The servers of a CIB, with the parameters that they have on `node`.
 pub fn all(cib: &Doc, view: &Overview, node: Option<usize>) -> Vec<Server> {
     let written = server_settings::written(cib.root());
     let addresses = Addresses::new(view);

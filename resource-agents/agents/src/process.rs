@@ -176,7 +176,9 @@ fn monitor(context: &Context, state: &StateFile) -> Result<(), Failure> {
     let command = context.parameter("command").unwrap_or_default();
     let name = command.split_whitespace().next().unwrap_or("the program");
     let ending = Ending::read(state.path());
-    ending.iter().for_each(Ending::print_output);
+    if !context.is_probe() {
+        ending.iter().for_each(Ending::print_output);
+    }
     let how = ending.map(|ending| format!(" with {}", ending.status)).unwrap_or_default();
 
     let begun = Instant::now();

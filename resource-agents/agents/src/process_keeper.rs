@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus};
 use std::time::{Duration, Instant};
 
+use cib_model::agent_log::WARNING;
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -59,7 +60,7 @@ impl Ending {
     /// Passes the output on to the daemon, which masks secrets in it, and puts it into its log and the incident.
     pub(crate) fn print_output(&self) {
         for line in self.output.lines().filter(|line| !line.trim().is_empty()) {
-            eprintln!("output: {line}");
+            eprintln!("{WARNING}last output: {line}");
         }
     }
 }

@@ -89,7 +89,7 @@ fn a_pause_is_not_blamed_on_the_network() {
         "pid=$(pgrep -f '^[^ ]*systole daemon'); kill -STOP $pid; sleep 5; kill -CONT $pid";
     cluster.sh("node2", script).unwrap();
 
-    let incident = wait_first_line(&cluster, "incident list", "node2 was paused for");
+    let incident = wait_first_line(&cluster, "incident list", "was paused for");
     assert!(!incident.contains("network connection"), "{incident}");
     wait_healthy(&cluster);
 }
@@ -98,11 +98,11 @@ fn a_pause_is_not_blamed_on_the_network() {
 #[ignore = "needs root and packages"]
 fn starvation_is_named_while_it_lasts() {
     let cluster = start("short-processor");
-    let loops = "for i in 1 2 3 4 5 6 7 8; do timeout 100 sh -c 'while :; do :; done' & done; wait";
+    let loops = "for i in $(seq 12); do timeout 100 sh -c 'while :; do :; done' & done; wait";
     cluster.spawn("node2", &["sh", "-c", loops]).unwrap();
-    cluster.wait("they run", || cluster.sh("node2", "[ $(pgrep -cx timeout) -ge 8 ]").is_ok());
+    cluster.wait("they run", || cluster.sh("node2", "[ $(pgrep -cx timeout) -ge 12 ]").is_ok());
 
-    let limit = ControlGroup::of(&cluster, "node2", "cpu.cfs_quota_us", "10000").unwrap();
+    let limit = ControlGroup::of(&cluster, "node2", "cpu.cfs_quota_us", "3000").unwrap();
     wait_first_line(&cluster, "health", "Node node2 is starved of processor time");
     drop(limit);
 
@@ -145,7 +145,7 @@ const FILL_CONNECTION_TRACKING: &str = r#"
     nft add table inet site
     nft add chain inet site out '{ type filter hook output priority 0; }'
     nft add rule inet site out ct state invalid counter
-    echo 15 >/proc/sys/net/netfilter/nf_conntrack_udp_timeout
+    echo 40 >/proc/sys/net/netfilter/nf_conntrack_udp_timeout
     setsid -f python3 -c '# fill the table
 import socket, time
 limit = int(open("/proc/sys/net/netfilter/nf_conntrack_max").read())

@@ -54,7 +54,7 @@ impl ServersDriver {
                 let (jobs, inputs) = (self.jobs.clone(), self.inputs.clone());
                 spawn_blocking(move || {
                     // A panic is logged, and leaves the servers unchecked.
-                    let list = || crm_health::servers::list(workloads, &cib, now, &node);
+                    let list = || crm_health::paths::with_servers(workloads, &cib, now, &node);
                     let listed = panics::contain(list);
                     if let Ok((servers, _)) = &listed {
                         jobs.keep_only(servers);

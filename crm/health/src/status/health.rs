@@ -19,6 +19,7 @@ mod nodes;
 mod partial;
 mod replicated;
 mod services;
+mod shortages;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -100,7 +101,7 @@ impl Health {
             problems.extend(replicated::reported_by_agents(cluster));
             problems.extend(crate::servers::findings::problems(cluster));
             problems.extend(crate::paths::problems(&cluster.view));
-            crate::shortages::add(&cluster.view, status, &mut problems);
+            shortages::add(&cluster.view, status, &mut problems);
         }
 
         problems.extend(nodes::fence_readiness(cluster));

@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use cib_model::{Attrs, RuleInput, base_name, parse_op_key};
 
 use super::services::unbanned_nodes;
-use super::{Code, Command, Problem, nodes};
+use super::{Code, Command, Problem, nodes, shortages};
+use crate::paths;
 use crate::state::ClusterState;
 use crate::status::{NodeFlag, Note, Resource, Status, intent};
-use crate::{paths, shortages};
 
 /// The problems that can stand for an absent node. Earlier ones say more about what to do.
 const OF_ABSENCE: [Code; 9] = [
