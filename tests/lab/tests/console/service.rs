@@ -105,7 +105,16 @@ fn fail_a_drill(browser: &Browser<'_>) {
     browser.open("/readiness");
     browser.wait_text("node2 – unknown: it failed a drill there");
     browser.open("/resources/www/change?action=move&node=node2");
-    browser.wait_text("may not work on node2");
+    browser.wait_text("is closed on node2");
+
+    // The failure stays on record after the repair.
+    cluster.sh("node2", "nft delete table inet lab").unwrap();
+    browser.open("/readiness");
+    browser.click("css selector", "#check button");
+    cluster.wait("the move has a warning", || {
+        browser.open("/resources/www/change?action=move&node=node2");
+        browser.text().contains("may not work on node2")
+    });
 
     browser.open("/resources/www");
     let evidence = browser.text_of("#evidence");
