@@ -76,5 +76,5 @@ pub(super) async fn act(
     let acted = caller.reply(move |cluster| {
         intervention::act(cluster, &procedure, action, DisruptionPolicy::NOW)
     });
-    Ok(acted.await.map(|_| Redirect::to("/procedures"))?)
+    acted.await.map(|_| Redirect::to("/procedures"))
 }
