@@ -4,6 +4,7 @@ use cib_xml::Doc;
 use crm_fencer::Ready;
 
 use crate::Cluster;
+use crate::state::status::view_of;
 use crate::writing::preview;
 
 /// Reasons not to fence a node now.
@@ -31,7 +32,7 @@ fn loses_quorum(cluster: &mut Cluster, name: &str) -> anyhow::Result<bool> {
     Ok(ring.is_some_and(|ring| ring.quorate && !ring.has_quorum_without(&[name])))
 }
 
-/// The actions that the cluster takes once a node is known to be down.
+/// What ends with a node, and the actions that the cluster takes once it is known to be down.
 ///
 /// # Errors
 /// As [`Cluster::ask`].
@@ -56,5 +57,9 @@ pub fn effects_of_loss(
             after.set_attr(state.id(), name, value);
         }
     }
-    Ok(preview::effects(&after))
+
+    let view = view_of(cib.clone());
+    let running = view.nodes.iter().filter(|own| *own.name == *node).flat_map(|own| &own.running);
+    let ended = running.map(|ix| format!("Interrupt {} ( {node} )", view.resources[*ix].id));
+    Ok(ended.chain(preview::effects(&after)).collect())
 }

@@ -335,7 +335,11 @@ pub fn apply(
 
     let before = transaction.read(cluster)?;
     let after = wanted(&before)?;
-    let mut changed = transaction.predict(&before, &difference(&before, &after))?;
+    let operation = difference(&before, &after);
+    let mut changed = transaction.predict(&before, &operation)?;
+    if !changed.changes.is_empty() {
+        changed.warnings.extend(transaction.try_on_nodes(cluster, &before, &operation)?);
+    }
     if !changed.changes.is_empty() || policy.refresh.is_some() {
         let planned = plan(&before, &after, policy)?;
         changed.effects = Some(planned.effects);

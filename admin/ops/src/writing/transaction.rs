@@ -316,7 +316,7 @@ impl Transaction {
     }
 
     /// Refuses a change to which the nodes object, and returns their warnings. A forced one does not wait for them.
-    fn try_on_nodes(
+    pub(crate) fn try_on_nodes(
         &self,
         cluster: &mut Cluster,
         before: &Doc,

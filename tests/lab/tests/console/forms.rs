@@ -53,6 +53,14 @@ fn an_operator_creates_edits_and_deletes_resources_and_fences_a_node() {
     browser.submit("Done.");
     cluster.wait_owner(&cluster.watch("10.77.0.101".parse().unwrap()), None);
     cluster.settle();
+
+    // A colleague changes the field while the form is open.
+    browser.click("link text", "Edit");
+    browser.set("param-ip", "10.77.0.102");
+    cluster.must("node1", "resource update vip ip=10.77.0.103 --wait=60");
+    browser.submit("was 10.77.0.103, which has replaced 10.77.0.101");
+
+    browser.open("/resources/vip");
     browser.click("link text", "Delete");
     browser.wait_text("Stop vip");
     browser.submit("Done.");

@@ -44,6 +44,12 @@ pub(super) fn refuse_a_setting(browser: &Browser<'_>) {
     browser.cluster.settle();
     refuse(browser, "pg", ("settings", "work_mem=lots"), "lots");
     refuse(browser, "pg", ("data_dir", "relative"), "data_dir");
+
+    browser.open("/updates/new?resource=pg");
+    browser.enter("#set", "settings=work_mem=lots");
+    browser.click("xpath", "//button[.='Preview']");
+    browser.wait_text("invalid value");
+    assert!(browser.text_of("#refused").contains("lots"), "{}", browser.text());
 }
 
 #[test]

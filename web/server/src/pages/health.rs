@@ -20,6 +20,12 @@ fn is_unknown(resource: &Resource) -> bool {
     active(resource).0 == 0 && leaves.iter().any(|leaf| leaf.state == ResourceState::Unknown)
 }
 
+/// Whether the members that were running are on a node that is lost, and may still run there.
+fn has_only_lost_members(resource: &Resource) -> bool {
+    let has_lost_member = resource.leaves().iter().any(|leaf| leaf.has_note(Note::Lost));
+    !resource.members.is_empty() && active(resource).0 == 0 && has_lost_member
+}
+
 /// The severity of a resource's state, including its members.
 pub(super) fn tone(resource: &Resource) -> Severity {
     let instances = resource.instances.as_ref();
@@ -45,7 +51,7 @@ pub(super) fn tone(resource: &Resource) -> Severity {
 /// A resource's state and notes.
 pub(super) fn words(resource: &Resource) -> String {
     let state = match (&resource.instances, active(resource)) {
-        _ if is_unknown(resource) => "Unknown".to_owned(),
+        _ if is_unknown(resource) || has_only_lost_members(resource) => "Unknown".to_owned(),
         (Some(instances), _) if instances.expected == 0 => "Stopped".to_owned(),
         (Some(instances), _) => instances.to_string(),
         _ if resource.members.is_empty() => resource.state.to_string(),

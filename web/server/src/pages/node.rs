@@ -72,8 +72,13 @@ pub(super) async fn show(
         let role = format!("{:?}", role(&state.view, rsc));
         Running { id: rsc.shown_id.to_string(), role, since }
     });
+    // The cluster's own reports are JSON, and other pages show what they mean.
+    let readable = view
+        .attrs
+        .iter()
+        .filter(|(name, value)| !(name.starts_with('#') && value.starts_with('{')));
     let attributes =
-        view.attrs.iter().map(|(name, value)| (name.to_string(), redaction::value(name, value)));
+        readable.map(|(name, value)| (name.to_string(), redaction::value(name, value)));
     render(&Page {
         frame: Frame::new(&app, &user, "overview"),
         tone: Severity::of_node(&node.state),

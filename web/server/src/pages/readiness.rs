@@ -51,7 +51,7 @@ pub(super) async fn show(Shared(app): Shared<App>, ConsoleUser(user): ConsoleUse
     report.resources.sort_by_key(|resource| resource.state);
     render(&Page {
         frame: Frame::new(&app, &user, "readiness"),
-        tone: severity(report.worst()),
+        tone: if report.resources.is_empty() { Severity::Off } else { severity(report.worst()) },
         tones: report.resources.iter().map(|resource| severity(resource.state)).collect(),
         report,
         forecast,

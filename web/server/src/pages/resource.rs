@@ -36,6 +36,8 @@ struct Page {
     kind: String,
     part_of: Option<String>,
     why: Explanation,
+    /// Without it, the explanation would only describe this partition.
+    has_quorum: bool,
     /// Not `service`, which the template of a bundle's containers uses.
     known: Service,
     drill: Option<Report>,
@@ -139,6 +141,7 @@ pub(super) async fn show(
         kind: element.and_then(entry::agent).unwrap_or_else(|| kind.to_owned()),
         part_of: above.and_then(|above| above.attr("id")).map(str::to_owned),
         why,
+        has_quorum: state.status.quorate,
         known,
         drill: service::last_drill(&state.cib, |id| ids.contains(id)),
         containers,

@@ -91,6 +91,8 @@ pub(super) struct Field {
     is_common: bool,
     /// The configured value when the form was loaded; a placeholder for a secret.
     pub(super) was: String,
+    /// The configured value when the form was submitted. Somebody else may have changed it since `was`.
+    pub(super) present: String,
     pub(super) value: String,
 }
 
@@ -292,25 +294,14 @@ impl ResourceForm {
         ];
         self.add_agent(metadata);
         self.add_options(Target::Meta, META);
-        let mut intervals = Vec::new();
+
+        // As on the command line, each operation gets the service's own timeout. The two roles need different intervals.
         for field in &mut self.fields {
-            let Target::Operation(op, key) = field.target else { continue };
-            let advice = metadata
-                .actions
-                .iter()
-                .find(|one| op.matches(Some(&one.name), one.role.as_deref()));
-            if key == "timeout" {
-                field.value = advice.and_then(|one| one.timeout.clone()).unwrap_or_default();
-                continue;
+            if let Target::Operation(op, "interval") = field.target {
+                field.value = if op.is_promoted { "9s" } else { "10s" }.to_owned();
             }
-            // The monitors of the two roles need different intervals.
-            let mut candidates =
-                advice.and_then(|one| one.interval.as_deref()).into_iter().chain(["10s", "9s"]);
-            let ms = |text: &str| parse_interval_ms(Some(text));
-            let interval = candidates.find(|text| ms(text) > 0 && !intervals.contains(&ms(text)));
-            intervals.extend(interval.map(ms));
-            interval.unwrap_or_default().clone_into(&mut field.value);
         }
+
         // The scheduler learns of unfencing only from the configuration.
         if metadata.actions.iter().any(|action| action.name == "on" && action.automatic) {
             "unfencing".clone_into(&mut self.entry(Target::Meta, "provides").value);
@@ -354,7 +345,8 @@ impl ResourceForm {
         let get = |key: String| submitted.get(&key).map(|value| value.replace("\r\n", "\n"));
         for field in &mut self.fields {
             let Some(value) = get(field.key()) else { continue };
-            field.was = get(format!("was-{}", field.key())).unwrap_or_default();
+            let was = get(format!("was-{}", field.key())).unwrap_or_default();
+            field.present = std::mem::replace(&mut field.was, was);
             let is_verbatim = field.is_secret || value == field.was || value.contains('\n');
             field.value = if is_verbatim { value } else { value.trim().to_owned() };
         }

@@ -49,15 +49,15 @@ fn text(cib: &Doc) -> String {
 }
 
 #[test]
-fn a_new_resource_gets_the_recommended_operations() {
+fn a_new_resource_gets_a_monitor_and_no_timeouts() {
     let plain = text(&created(&[]).unwrap());
     assert!(
-        plain.contains("type=a op monitor interval=10s op start") && plain.contains("timeout=60s"),
+        plain.contains("type=a op monitor interval=10s") && !plain.contains("timeout"),
         "{plain}"
     );
     assert!(!plain.contains("romote"), "{plain}");
     let cib = created(&[("new-runs", MODES[2])]).unwrap();
-    assert!(text(&cib).contains("interval=9s role=Promoted op promote"), "{}", text(&cib));
+    assert!(text(&cib).contains("interval=9s role=Promoted"), "{}", text(&cib));
     assert!(cib.root().find_id("pg-clone").is_some());
 }
 
