@@ -102,6 +102,10 @@ fn starvation_is_named_while_it_lasts() {
     cluster.spawn("node2", &["sh", "-c", loops]).unwrap();
     cluster.wait("they run", || cluster.sh("node2", "[ $(pgrep -cx timeout) -ge 12 ]").is_ok());
 
+    // A process with a real-time thread cannot join the group.
+    cluster
+        .sh("node2", "chrt --all-tasks --other --pid 0 $(pgrep -f '^[^ ]*systole daemon')")
+        .unwrap();
     let limit = ControlGroup::of(&cluster, "node2", "cpu.cfs_quota_us", "3000").unwrap();
     wait_first_line(&cluster, "health", "Node node2 is starved of processor time");
     drop(limit);
@@ -132,7 +136,7 @@ fn exhausted_processes_descriptors_connection_tracking_and_run_are_named_while_t
     // The limit is that of the machine, but each network namespace has its own count.
     on_node2(FILL_CONNECTION_TRACKING);
     wait_first_line(&cluster, "health", "Node node2 has a full connection tracking table");
-    on_node2("pkill -f 'fill the table'");
+    on_node2("pkill -f '[f]ill the table'");
     wait_healthy(&cluster);
 
     on_node2("mount -o remount,size=$(($(df -k --output=used /run | tail -1) + 64))k /run");

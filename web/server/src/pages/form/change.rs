@@ -122,7 +122,11 @@ fn set_time(cib: &Doc, id: &str, op: Op, key: &str, field: &Field) -> anyhow::Re
     match existing {
         Some(element) => edit::change(cib, |doc| {
             match (key, &**value) {
-                ("interval", "") => doc.detach(element.id()),
+                // An empty list of operations has no text form.
+                ("interval", "") => {
+                    let emptied = element.parent().filter(|all| all.children().count() == 1);
+                    doc.detach(emptied.unwrap_or(element).id());
+                }
                 (_, "") => _ = doc.remove_attr(element.id(), key),
                 _ => doc.set_attr(element.id(), key, value),
             }
