@@ -126,7 +126,7 @@ pub(crate) struct Files {
     unreported: BTreeSet<String>,
     is_unsaved: bool,
     flush_at: Option<Instant>,
-    reports: BTreeMap<String, String>,
+    reports: BTreeMap<String, FilesReport>,
     has_new_reports: bool,
     outputs: VecDeque<Output>,
 }
@@ -195,6 +195,7 @@ impl Files {
             let own = self.own.entry(id.clone()).or_default();
             if earlier.get(id).is_none_or(|old| old.settings.files != server.settings.files) {
                 *own = Own::default();
+                self.has_new_reports |= self.reports.remove(id).is_some();
             }
             let at = if server.has_named_files() { Scans::URGENT } else { now };
             self.scans.request(id, at, true);
@@ -391,9 +392,19 @@ impl Files {
 
         let is_origin = trial.id.0 == self.local;
         let failure = trial.report.failures.first();
+
+        // The next judgement waits for a quiet moment, and the fault has ended now.
+        let is_committed = failure.is_none() && trial.offer.is_some();
+        if is_committed
+            && trial.targets.contains(&self.local)
+            && let Some(report) = self.reports.get(&trial.server).cloned()
+        {
+            self.set_report(&trial.server, FilesReport { named: None, ..report });
+        }
+
         if let Some(own) = self.own.get_mut(&trial.server) {
             match failure {
-                None if trial.offer.is_some() => own.failure = None,
+                None if is_committed => own.failure = None,
                 Some((node, failure))
                     if is_origin && !matches!(trial.cause, Cause::Order { .. }) =>
                 {
@@ -652,16 +663,19 @@ impl Files {
             None => (is_running && view.is_adoptable()).then_some(Cause::Adoption),
         };
 
-        let text = (report != FilesReport::default()).then(|| report::encode(&report));
-        self.has_new_reports |= self.reports.get(id) != text.as_ref();
-        match text {
-            Some(text) => self.reports.insert(id.to_owned(), text),
-            None => self.reports.remove(id),
-        };
+        self.set_report(id, report);
 
         if let (Some(cause), Some(own)) = (cause, self.own.get_mut(id)) {
             own.has_tried = true;
             self.orders.add(Order { server: id.to_owned(), cause, client: None });
+        }
+    }
+
+    fn set_report(&mut self, id: &str, report: FilesReport) {
+        let earlier = self.reports.remove(id).unwrap_or_default();
+        self.has_new_reports |= earlier != report;
+        if report != FilesReport::default() {
+            self.reports.insert(id.to_owned(), report);
         }
     }
 
@@ -707,6 +721,7 @@ impl Files {
 
     /// All reports by server, if any has changed since the last call.
     pub(crate) fn take_reports(&mut self) -> Option<BTreeMap<String, String>> {
-        std::mem::take(&mut self.has_new_reports).then(|| self.reports.clone())
+        let encoded = self.reports.iter().map(|(id, own)| (id.clone(), report::encode(own)));
+        std::mem::take(&mut self.has_new_reports).then(|| encoded.collect())
     }
 }

@@ -96,6 +96,34 @@ fn edits_on_two_nodes_overwrite_nothing_unless_a_source_is_named() {
 }
 
 #[test]
+fn a_fault_ends_with_the_order_that_repairs_it() {
+    let mut world = with_named_files(1);
+    world.edit(1, FILE, "of b");
+    world.run(35);
+    assert!(matches!(world.files_report(1).named, Some(NamedFault::Edited(_))));
+
+    let earlier_reports = world.reports.len();
+    world.order(0, Some(1));
+    while world.reports.len() == earlier_reports {
+        world.ticks(1);
+    }
+    world.ticks(1);
+    assert_nothing_is_reported(&world);
+}
+
+#[test]
+fn a_fault_of_named_files_ends_with_their_setting() {
+    let mut world = with_named_files(1);
+    world.edit(1, FILE, "of b");
+    world.run(35);
+
+    world.server.settings.files.clear();
+    world.configure(1);
+    world.ticks(5);
+    assert_eq!(world.files_report(1).named, None);
+}
+
+#[test]
 fn files_that_differ_when_they_are_named_are_a_conflict() {
     let mut world = World::new(1, None, false);
     world.start(1);
