@@ -30,18 +30,23 @@ pub fn is_cause_of(error: &io::Error) -> bool {
 
 /// The error with which the host refuses a few more threads or descriptors at this moment, if it does.
 pub fn present() -> Option<io::Error> {
-    try_headroom().err().filter(is_cause_of)
+    try_headroom(HEADROOM).err().filter(is_cause_of)
 }
 
-fn try_headroom() -> io::Result<()> {
-    let files: io::Result<Vec<File>> = (0..HEADROOM).map(|_| File::open("/dev/null")).collect();
+/// The same for a single thread or descriptor, which is cheap enough to ask regularly.
+pub fn acute() -> Option<io::Error> {
+    try_headroom(1).err().filter(is_cause_of)
+}
+
+fn try_headroom(count: usize) -> io::Result<()> {
+    let files: io::Result<Vec<File>> = (0..count).map(|_| File::open("/dev/null")).collect();
     drop(files?);
 
     // The threads exist together, because each waits for the lock.
     let gate = RwLock::new(());
     thread::scope(|scope| {
         let _closed = gate.write();
-        for _ in 0..HEADROOM {
+        for _ in 0..count {
             let thread = Builder::new().stack_size(PROBE_STACK_BYTES);
             thread.spawn_scoped(scope, || drop(gate.read()))?;
         }

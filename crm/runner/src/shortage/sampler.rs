@@ -65,7 +65,7 @@ impl Sampler {
     /// Looks at the host, and returns the shortages that may have caused a failure just now.
     pub fn causes(&self) -> Vec<Shortage> {
         let mut state = locked(&self.state);
-        let now_s = state.sample(Duration::ZERO);
+        let now_s = state.sample(Duration::ZERO, common_fs::shortage::present());
         let recent = state.watch.spells().filter(|spell| spell.explains(now_s));
         recent.map(|spell| spell.shortage.clone()).collect()
     }
@@ -85,7 +85,7 @@ fn run(
     let mut pause = Duration::ZERO;
     loop {
         let mut own = locked(state);
-        own.sample(pause);
+        own.sample(pause, common_fs::shortage::acute());
         let begun = std::mem::take(&mut own.begun);
         let attribute = |spell: &Spell| (spell.shortage.name().to_owned(), spell.encode());
         let values = BTreeMap::from_iter(own.watch.spells().map(attribute));
@@ -112,10 +112,10 @@ fn run(
 }
 
 impl State {
-    /// Returns the time of the reading.
-    fn sample(&mut self, pause: Duration) -> i64 {
+    /// `refusal` is the host's answer to a request for threads and descriptors. Returns the time of the reading.
+    fn sample(&mut self, pause: Duration, refusal: Option<io::Error>) -> i64 {
         let wall_s = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().cast_signed();
-        let refusal = common_fs::shortage::present().and_then(|error| error.raw_os_error());
+        let refusal = refusal.and_then(|error| error.raw_os_error());
         let schedstat = Schedstat::from_file("/proc/self/schedstat").ok();
 
         let reading = Reading {
