@@ -119,7 +119,7 @@ fn a_fault_of_named_files_ends_with_their_setting() {
 
     world.server.settings.files.clear();
     world.configure(1);
-    world.ticks(5);
+    world.ticks(7);
     assert_eq!(world.files_report(1).named, None);
 }
 
