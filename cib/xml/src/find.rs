@@ -1,5 +1,7 @@
 //! Indexed lookup of elements by id.
 
+use std::iter::successors;
+
 use crate::tree::{Doc, Node, NodeId};
 
 impl Doc {
@@ -75,7 +77,36 @@ fn at_most_one<'a>(mut found: impl Iterator<Item = Node<'a>>) -> Option<Option<N
 impl<'a> Node<'a> {
     /// Whether this is `top` or below it.
     pub fn is_within(self, top: Node<'a>) -> bool {
-        std::iter::successors(Some(self), |node| node.parent()).any(|node| node == top)
+        successors(Some(self), |node| node.parent()).any(|node| node == top)
+    }
+
+    /// The first element at or below this node that defines an id. The members of sets and tags, and the roles of users,
+    /// only refer to theirs.
+    ///
+    /// Nodes, users and the status section have ids of their own, which may equal that of a resource. So look for a
+    /// resource only in its section.
+    pub fn find_id(self, id: &str) -> Option<Node<'a>> {
+        const REFERENCES: [&str; 4] = ["resource_ref", "obj_ref", "role", "role_ref"];
+
+        let definitions = self.doc().elements_with_id(id).filter(|node| {
+            node.attr("id") == Some(id)
+                && !REFERENCES.contains(&node.name())
+                && node.is_within(self)
+        });
+        definitions.reduce(|first, other| if other.precedes(first) { other } else { first })
+    }
+
+    /// Whether this comes before another node of the same tree in document order.
+    fn precedes(self, other: Node<'a>) -> bool {
+        let lineage = |node| Vec::from_iter(successors(Some(node), |own: &Node<'a>| own.parent()));
+        let own = lineage(self);
+        let others = lineage(other);
+
+        let mut levels = own.iter().rev().zip(others.iter().rev());
+        match levels.find(|(one, another)| one != another) {
+            Some((one, another)) => one.child_index() < another.child_index(),
+            None => own.len() < others.len(),
+        }
     }
 
     /// The child elements with this name and id, in no particular order.
@@ -103,6 +134,23 @@ impl<'a> Node<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_first_definition_below_a_node_is_found() {
+        let xml = "<r><role id='x'/><p id='X'/><a><b id='x'><c id='x'/></b></a><d id='x'/><e/></r>";
+        let mut doc = Doc::parse(xml).unwrap();
+        let found = |node: Node<'_>| node.find_id("x").map(|found| found.name().to_owned());
+        assert_eq!(found(doc.root()).unwrap(), "b");
+        assert_eq!(found(doc.root().child("d").unwrap()).unwrap(), "d");
+        assert_eq!(found(doc.root().child("e").unwrap()), None);
+
+        let [first, last] = ["a", "d"].map(|name| doc.root().child(name).unwrap().id());
+        doc.detach(last);
+        doc.attach(doc.root_id(), last, Some(first));
+        assert_eq!(found(doc.root()).unwrap(), "d");
+        doc.detach(last);
+        assert_eq!(found(doc.root()).unwrap(), "b");
+    }
 
     /// Reference result from a full search.
     fn searched(doc: &Doc, id: &str) -> Vec<NodeId> {

@@ -548,17 +548,6 @@ impl<'a> Node<'a> {
         };
         self.descendants().zip(other.descendants()).all(alike)
     }
-
-    /// The element at or below this node that defines an id. The members of sets and tags, and the roles of users, only
-    /// refer to theirs.
-    ///
-    /// Nodes, users and the status section have ids of their own, which may equal that of a resource. So look for a
-    /// resource only in its section.
-    pub fn find_id(self, id: &str) -> Option<Node<'a>> {
-        const REFERENCES: [&str; 4] = ["resource_ref", "obj_ref", "role", "role_ref"];
-
-        self.descendants().find(|n| n.attr("id") == Some(id) && !REFERENCES.contains(&n.name()))
-    }
 }
 
 /// Whether XML cannot represent a byte, not even as a reference (XML 1.0, 2.2 "Characters").
