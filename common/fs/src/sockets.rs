@@ -6,40 +6,40 @@ use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, SocketAddr};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
-    Listening,
-    /// ESTABLISHED or CLOSE_WAIT: the peer may be waiting for data.
-    Open,
-    Other,
-}
-
 /// An IPv4 address that is mapped into IPv6 is given as IPv4.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TcpSocket {
     pub local: SocketAddr,
     pub peer: SocketAddr,
-    pub state: State,
+    pub is_listening: bool,
     /// The bytes that the peer has not acknowledged.
     pub unacknowledged: u64,
     /// A process's descriptor for it is a link to `socket:[INODE]`.
     pub inode: u64,
 }
 
+const TCP_TABLES: [&str; 2] = ["/proc/net/tcp", "/proc/net/tcp6"];
+
 /// The sockets of this network namespace. The tables are not read atomically.
 pub fn tcp() -> impl Iterator<Item = TcpSocket> {
-    read(["/proc/net/tcp", "/proc/net/tcp6"])
+    TCP_TABLES.into_iter().flat_map(read)
 }
 
-/// The same for UDP, whose tables have the same columns.
+/// Those that listen. They come first in each table, so the connections are not read.
+pub fn tcp_listening() -> impl Iterator<Item = TcpSocket> {
+    let listening = |table| read(table).take_while(|socket| socket.is_listening);
+    TCP_TABLES.into_iter().flat_map(listening)
+}
+
+/// The sockets for UDP, whose tables have the same columns.
 pub fn udp() -> impl Iterator<Item = TcpSocket> {
-    read(["/proc/net/udp", "/proc/net/udp6"])
+    ["/proc/net/udp", "/proc/net/udp6"].into_iter().flat_map(read)
 }
 
-fn read(tables: [&'static str; 2]) -> impl Iterator<Item = TcpSocket> {
-    // A kernel without IPv6 lacks the second table.
-    let tables = tables.into_iter().flat_map(File::open);
-    let lines = tables.flat_map(|table| BufReader::new(table).lines().map_while(Result::ok));
+/// A kernel without IPv6 lacks its tables.
+fn read(table: &'static str) -> impl Iterator<Item = TcpSocket> {
+    let file = File::open(table).into_iter();
+    let lines = file.flat_map(|file| BufReader::new(file).lines().map_while(Result::ok));
     lines.filter_map(|line| parse(&line))
 }
 
@@ -47,17 +47,13 @@ fn parse(line: &str) -> Option<TcpSocket> {
     let mut fields = line.split_ascii_whitespace().skip(1);
     let local = endpoint(fields.next()?)?;
     let peer = endpoint(fields.next()?)?;
-    let state = match fields.next()? {
-        "0A" => State::Listening,
-        "01" | "08" => State::Open,
-        _ => State::Other,
-    };
+    let is_listening = fields.next()? == "0A";
     let (unacknowledged, _unread) = fields.next()?.split_once(':')?;
     let unacknowledged = u64::from_str_radix(unacknowledged, 16).ok()?;
 
     // The timer, the retransmissions, the user and the timeout come first.
     let inode = fields.nth(4)?.parse().ok()?;
-    Some(TcpSocket { local, peer, state, unacknowledged, inode })
+    Some(TcpSocket { local, peer, is_listening, unacknowledged, inode })
 }
 
 /// The address is printed as 32-bit words in the host's byte order.
@@ -94,13 +90,12 @@ mod tests {
         let expected = TcpSocket {
             local: "10.0.0.9:80".parse().unwrap(),
             peer: "10.0.0.9:4096".parse().unwrap(),
-            state: State::Open,
+            is_listening: false,
             unacknowledged: 0x2A000,
             inode: 4711,
         };
         assert_eq!(socket("01"), Some(expected));
-        assert_eq!(socket("0A").unwrap().state, State::Listening);
-        assert_eq!(socket("06").unwrap().state, State::Other, "TIME_WAIT");
+        assert!(socket("0A").unwrap().is_listening);
         assert_eq!(parse("sl local_address rem_address st"), None);
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use common_fs::processes::{self, Process};
-use common_fs::sockets::{self, State};
+use common_fs::sockets;
 use crm_api::inquiry::{EPHEMERAL_PORTS_FROM, Listener};
 
 /// The answer goes over the ring.
@@ -17,7 +17,7 @@ const INIT: i32 = 1;
 /// A socket of the kernel itself, as for NFS, has no program.
 pub fn all() -> Vec<Listener> {
     let mut by_inode = BTreeMap::new();
-    for socket in sockets::tcp().filter(|socket| socket.state == State::Listening) {
+    for socket in sockets::tcp_listening() {
         by_inode.insert(socket.inode, (socket.local, false));
     }
     // A socket for UDP does not say whether it is a server's.

@@ -1,12 +1,12 @@
-//! Links, addresses, bridges and veth pairs through rtnetlink, synchronously.
+//! Links, addresses, bridges and veth pairs through rtnetlink, and TCP connections, synchronously.
 //!
 //! It is synchronous because agents and the simulated hosts have no async runtime; the daemon waits
 //! for [`AddressRemovals`] on a thread of its own. A [`Netlink`] is a socket in the network namespace of the
 //! thread that opened it, and stays there even if the thread enters another one.
 //!
 //! Invariants:
-//! - every request is acknowledged by the kernel (`NLM_F_ACK`) or is a dump read to its end;
-//! - an interrupted dump is repeated, so that a listing is always consistent;
+//! - every request is acknowledged by the kernel (`NLM_F_ACK`) or is a dump read to its end, unless its socket is closed;
+//! - an interrupted dump of rtnetlink is repeated, so that a listing is always consistent;
 //! - an entry that cannot be decoded affects no other. An address is not left out silently, because its resource
 //!   would then seem to be stopped: see [`AddressListing`].
 
@@ -14,6 +14,7 @@
 
 mod address;
 mod changes;
+mod connections;
 mod link;
 mod losses;
 mod neighbour;
@@ -24,6 +25,7 @@ mod wire;
 
 pub use address::{Address, AddressListing, NewAddress, UndecodableAddress, same_network};
 pub use changes::Changes;
+pub use connections::visit_connections;
 pub use link::{Link, LinkKind, VethPeer};
 pub use losses::AddressRemovals;
 pub use neighbour::Neighbour;

@@ -189,7 +189,7 @@ impl Netlink {
 }
 
 /// The result in an acknowledgement, or in the end of a dump. Both begin with a negative errno, or zero.
-fn outcome(packet: &Packet<'_>) -> io::Result<()> {
+pub(crate) fn outcome(packet: &Packet<'_>) -> io::Result<()> {
     match wire::u32_at(packet.body, 0).map(u32::cast_signed) {
         Some(code) if code < 0 => Err(io::Error::from_raw_os_error(code.saturating_neg())),
         _ => Ok(()),

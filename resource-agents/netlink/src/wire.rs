@@ -11,9 +11,9 @@ use std::net::IpAddr;
 use nix::libc;
 
 /// The length of `struct nlmsghdr`.
-const PACKET_HEADER: usize = 16;
+pub(crate) const PACKET_HEADER: usize = 16;
 /// The length of `struct nlattr`.
-const ATTRIBUTE_HEADER: usize = 4;
+pub(crate) const ATTRIBUTE_HEADER: usize = 4;
 /// Removes the flags from an attribute's type.
 const TYPE_MASK: u16 = 0x3fff;
 

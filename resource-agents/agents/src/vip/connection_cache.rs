@@ -1,9 +1,10 @@
 //! Reads the host's TCP connections only when they may have changed.
 //!
-//! For `/proc/net/tcp`, the kernel walks its whole hash table, however few connections there are. On a host with
+//! To list them, the kernel walks its whole hash table, however few connections there are. On a host with
 //! 24 GB of memory, one reading takes 14 ms. The counters in `/proc/net/snmp` cost almost nothing.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -38,7 +39,7 @@ impl ConnectionCache {
         &mut self,
         now: Duration,
         ips: &[IpAddr],
-    ) -> Vec<BTreeSet<Connection>> {
+    ) -> io::Result<Vec<BTreeSet<Connection>>> {
         // The counters come first, so that a change during the reading causes another one.
         let statistics = std::fs::read_to_string("/proc/net/snmp").unwrap_or_default();
         let Some(counters) = Counters::parse(&statistics) else {
@@ -48,17 +49,17 @@ impl ConnectionCache {
         if let Some(last) = &self.last
             && last.is_current(now, ips, counters)
         {
-            return last.connections.clone();
+            return Ok(last.connections.clone());
         }
 
-        let connections = tickle::connections(ips);
+        let connections = tickle::connections(ips)?;
         self.last = Some(Reading {
             at: now,
             ips: ips.to_vec(),
             counters,
             connections: connections.clone(),
         });
-        connections
+        Ok(connections)
     }
 }
 

@@ -4,11 +4,12 @@
 //! reset, as it does not know the sequence numbers. It sends an ACK with wrong ones instead; the
 //! client answers with the right ones (RFC 9293 §3.10.7.4), and the kernel answers that with a reset.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::ops::ControlFlow;
 
-use common_fs::sockets::{self, State, TcpSocket};
+use resource_agents_netlink::visit_connections;
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::frame;
@@ -22,18 +23,27 @@ const NONE: &str = "none";
 pub(super) type Connection = (u16, SocketAddr);
 
 /// The connections of this host at each of these addresses, up to [`CONNECTIONS_MAX`].
-pub(super) fn connections(ips: &[IpAddr]) -> Vec<BTreeSet<Connection>> {
-    let mut found = vec![BTreeSet::new(); ips.len()];
-    for TcpSocket { local, peer: client, state, .. } in sockets::tcp() {
-        if state == State::Open
-            && let Some(at) = ips.iter().position(|ip| *ip == local.ip())
-            && client.ip() != local.ip()
-            && found[at].len() < CONNECTIONS_MAX
-        {
-            found[at].insert((local.port(), client));
-        }
+pub(super) fn connections(ips: &[IpAddr]) -> io::Result<Vec<BTreeSet<Connection>>> {
+    let mut found = BTreeMap::from_iter(ips.iter().map(|ip| (*ip, BTreeSet::new())));
+
+    // Once an address has its limit, the kernel is asked again without it.
+    let mut flow = ControlFlow::Break(());
+    while flow.is_break() {
+        let unfilled = found.iter().filter(|(_, own)| own.len() < CONNECTIONS_MAX);
+        let unfilled = Vec::from_iter(unfilled.map(|(ip, _)| *ip));
+        let visited = visit_connections(&unfilled, |local, client| {
+            if let Some(own) = found.get_mut(&local.ip())
+                && client.ip() != local.ip()
+                && own.insert((local.port(), client))
+                && own.len() == CONNECTIONS_MAX
+            {
+                return ControlFlow::Break(());
+            }
+            ControlFlow::Continue(())
+        });
+        flow = visited.map_err(io::Error::other)?;
     }
-    found
+    Ok(ips.iter().map(|ip| found[ip].clone()).collect())
 }
 
 /// `PORT/CLIENT`, separated by spaces.
@@ -94,7 +104,8 @@ mod tests {
         let _accepted = listener.accept().unwrap();
         let expected = (server.port(), client.local_addr().unwrap());
         // The table is not read atomically.
-        let found = (0..100).map(|_| connections(&[ip]).remove(0)).find(|all| !all.is_empty());
+        let found =
+            (0..100).map(|_| connections(&[ip]).unwrap().remove(0)).find(|all| !all.is_empty());
         assert_eq!(decode(&encode(&found.unwrap())), [expected]);
         assert_eq!(decode(&encode(&BTreeSet::new())), []);
         assert_eq!(decode("80/[fd00::1]:5 x 1/2"), [(80, "[fd00::1]:5".parse().unwrap())]);

@@ -278,14 +278,24 @@ impl Worker {
         let (ids, ips): (Vec<String>, Vec<IpAddr>) = tracked.unzip();
         self.connections.retain(|id, _| ids.contains(id));
         if !ids.is_empty() && self.connections_due.has_come(now, CONNECTIONS_EVERY) {
-            let found = self.connection_cache.connections(now, &ips);
-            if let Some(at) = found.iter().position(|all| all.len() >= tickle::CONNECTIONS_MAX) {
-                let (id, max) = (&ids[at], tickle::CONNECTIONS_MAX);
-                self.warn_once(format!("only {max} connections of {id} are reset after a move"));
-            }
-            self.connections = ids.into_iter().zip(found.iter().map(tickle::encode)).collect();
+            self.read_connections(now, ids, &ips);
         }
         Findings { faults, strays, misfits, connections: self.connections.clone() }
+    }
+
+    fn read_connections(&mut self, now: Duration, ids: Vec<String>, ips: &[IpAddr]) {
+        let found = match self.connection_cache.connections(now, ips) {
+            Ok(found) => found,
+            Err(error) => {
+                return self.warn_once(format!("connections are not reset after a move: {error}"));
+            }
+        };
+
+        if let Some(at) = found.iter().position(|all| all.len() >= tickle::CONNECTIONS_MAX) {
+            let (id, max) = (&ids[at], tickle::CONNECTIONS_MAX);
+            self.warn_once(format!("only {max} connections of {id} are reset after a move"));
+        }
+        self.connections = ids.into_iter().zip(found.iter().map(tickle::encode)).collect();
     }
 
     fn ping(&mut self, now: Duration, watched: &BTreeMap<String, Watched>) {

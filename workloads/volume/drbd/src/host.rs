@@ -71,8 +71,7 @@ impl Host for ThisHost {
             }
         }
 
-        let listening = sockets::tcp().filter(|socket| socket.state == sockets::State::Listening);
-        survey.ports.extend(listening.map(|socket| socket.local.port()));
+        survey.ports.extend(sockets::tcp_listening().map(|socket| socket.local.port()));
         Ok(survey)
     }
 
