@@ -52,6 +52,17 @@ pub fn check_configuration(text: &[u8]) -> Result<(), String> {
     check_xml(text, CONFIGURATION_ELEMENTS_MAX)
 }
 
+/// Checks a script for `pcs` or `crm`.
+pub fn check_script(text: &str) -> Result<(), String> {
+    let defines = |line: &&str| {
+        let words = Vec::from_iter(line.split_whitespace());
+        let creates = |pair: &[&str]| matches!(pair, ["resource" | "stonith", "create"]);
+        words.contains(&"primitive") || words.windows(2).any(creates)
+    };
+    let statements = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+    check(statements.filter(defines).count(), PRIMITIVES_MAX, "primitives")
+}
+
 fn check_xml(text: &[u8], elements_max: usize) -> Result<(), String> {
     if text.len() <= elements_max {
         return Ok(());
@@ -68,6 +79,15 @@ fn check_xml(text: &[u8], elements_max: usize) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_script_may_have_as_many_primitives_as_a_document() {
+        for line in ["pcs -f x resource  create a Dummy\n", "primitive a Dummy\n"] {
+            let script = line.repeat(PRIMITIVES_MAX);
+            assert!(check_script(&format!("{script}# {line}")).is_ok());
+            assert!(check_script(&format!("{script}{line}")).is_err());
+        }
+    }
 
     #[test]
     fn only_json_values_outside_strings_count() {

@@ -25,7 +25,7 @@ mod xml;
 use std::path::Path;
 
 use admin_ops::syntax::xml_file::is_xml;
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 
 use crate::agents::Agents;
 pub use crate::state::ImportState;
@@ -113,6 +113,8 @@ pub fn read(
     // Such a character may also be why the format is not recognized.
     if matches!(format, Some(Format::Crm | Format::Pcs) | None) {
         pasted::ensure_plain(&text).with_context(|| format!("cannot read {shown}"))?;
+        admin_base::complexity::check_script(&commands)
+            .map_err(|reason| anyhow!("cannot read {shown}: {reason}"))?;
         found.notes = remarks;
     }
     let format = format.with_context(|| {
