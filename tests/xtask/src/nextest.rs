@@ -93,11 +93,18 @@ pub(crate) fn components(profile: &str, filter: &str, programs: &Path) -> Comman
     matching(profile, &format!("({filter}) - binary(=end-to-end)"), programs)
 }
 
-/// Runs one of these commands, and reports each test as soon as it has passed, with its duration. The
+/// How a test has ended.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum End {
+    Passed(Duration),
+    Failed,
+}
+
+/// Runs one of these commands, and reports each test as soon as it has ended; a failed one again in the summary. The
 /// machine-readable reports are written only at the end, which an interrupted run does not reach.
 pub(crate) fn follow(
     command: &mut Command,
-    mut passed: impl FnMut(&str, Duration) -> anyhow::Result<()>,
+    mut ended: impl FnMut(&str, End) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     command.env("CARGO_TERM_COLOR", "never").stdin(Stdio::null()).stderr(Stdio::piped());
     let mut child = command.spawn().context("cannot run cargo-nextest")?;
@@ -106,8 +113,8 @@ pub(crate) fn follow(
     for line in report.split(b'\n') {
         let line = String::from_utf8_lossy(&line?).into_owned();
         eprintln!("{line}");
-        if let Some((test, duration)) = passed_test(&line) {
-            passed(test, duration)?;
+        if let Some((test, end)) = ended_test(&line) {
+            ended(test, end)?;
         }
     }
 
@@ -117,15 +124,17 @@ pub(crate) fn follow(
 }
 
 /// nextest says `LEAK` for a test that has passed, but whose children have kept its output open.
-fn passed_test(line: &str) -> Option<(&str, Duration)> {
+fn ended_test(line: &str) -> Option<(&str, End)> {
     let (status, rest) = line.split_once('[')?;
-    if !matches!(status.trim(), "PASS" | "LEAK") {
-        return None;
-    }
-
     let (seconds, names) = rest.split_once("s]")?;
     let duration = Duration::try_from_secs_f64(seconds.trim().parse().ok()?).ok()?;
-    Some((names.split_whitespace().last()?, duration))
+
+    let end = match status.trim() {
+        "PASS" | "LEAK" => End::Passed(duration),
+        "FAIL" | "LEAK-FAIL" | "TIMEOUT" | "SIGABRT" | "SIGSEGV" => End::Failed,
+        _ => return None,
+    };
+    Some((names.split_whitespace().last()?, end))
 }
 
 #[cfg(test)]
@@ -133,12 +142,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_passed_test_is_reported() {
+    fn only_the_end_of_a_test_is_reported() {
         let line = "        PASS [  12.500s] ( 3/10) tests-lab::end-to-end vip::moves";
-        assert_eq!(passed_test(line), Some(("vip::moves", Duration::from_millis(12_500))));
-        assert_eq!(passed_test(&line.replace("PASS", "LEAK")), passed_test(line));
-        assert_eq!(passed_test(&line.replace("PASS", "LEAK-FAIL")), None);
-        assert_eq!(passed_test(&line.replace("PASS", "FAIL")), None);
-        assert_eq!(passed_test("PASS is printed by a test"), None);
+        let passed = End::Passed(Duration::from_millis(12_500));
+        assert_eq!(ended_test(line), Some(("vip::moves", passed)));
+        assert_eq!(ended_test(&line.replace("PASS", "LEAK")), ended_test(line));
+        for status in ["FAIL", "LEAK-FAIL", "TIMEOUT"] {
+            let line = line.replace("PASS", status);
+            assert_eq!(ended_test(&line), Some(("vip::moves", End::Failed)));
+        }
+        assert_eq!(ended_test(&line.replace("PASS", "SLOW")), None);
+        assert_eq!(ended_test("PASS is printed by a test"), None);
     }
 }

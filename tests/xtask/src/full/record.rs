@@ -2,12 +2,14 @@
 //!
 //! The file has a line for each result: the commit, the Unix time, the duration in seconds, and the id of the job or
 //! build. Lines are appended as they come, so an interrupted run loses none.
+//!
+//! A second file has a line for each failure: the commit and the id. No run removes one, so a repetition hides nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Context;
@@ -60,11 +62,7 @@ impl Record {
 
     /// All results, oldest first. A damaged line is no result, so its test runs again.
     pub(super) fn passes(&self) -> anyhow::Result<Vec<Pass>> {
-        let text = match fs::read_to_string(&self.file) {
-            Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
-            text => text.with_context(|| format!("cannot read {}", self.file.display()))?,
-        };
-        Ok(text.lines().filter_map(Pass::parse).collect())
+        Ok(read(&self.file)?.lines().filter_map(Pass::parse).collect())
     }
 
     pub(super) fn results(&self) -> anyhow::Result<Results> {
@@ -72,9 +70,26 @@ impl Record {
     }
 
     pub(super) fn add(&self, pass: &Pass) -> anyhow::Result<()> {
-        let file = File::options().create(true).append(true).open(&self.file);
-        file.and_then(|mut file| file.write_all(format!("{pass}\n").as_bytes()))
-            .with_context(|| format!("cannot write {}", self.file.display()))
+        append(&self.file, &pass.to_string())
+    }
+
+    fn failures_file(&self) -> PathBuf {
+        self.file.with_extension("failures.txt")
+    }
+
+    pub(super) fn add_failure(&self, id: &str, commit: &str) -> anyhow::Result<()> {
+        append(&self.failures_file(), &format!("{commit} {id}"))
+    }
+
+    /// The commit of each failure, oldest first, by id.
+    pub(super) fn failures(&self) -> anyhow::Result<BTreeMap<String, Vec<String>>> {
+        let mut failures: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (commit, id) in
+            read(&self.failures_file())?.lines().filter_map(|line| line.split_once(' '))
+        {
+            failures.entry(id.to_owned()).or_default().push(commit.to_owned());
+        }
+        Ok(failures)
     }
 
     pub(super) fn forget(&self, ids: &BTreeSet<String>) -> anyhow::Result<()> {
@@ -82,6 +97,20 @@ impl Record {
         let text: String = others.map(|pass| format!("{pass}\n")).collect();
         fs::write(&self.file, text).with_context(|| format!("cannot write {}", self.file.display()))
     }
+}
+
+fn read(file: &Path) -> anyhow::Result<String> {
+    match fs::read_to_string(file) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
+        text => text.with_context(|| format!("cannot read {}", file.display())),
+    }
+}
+
+fn append(file: &Path, line: &str) -> anyhow::Result<()> {
+    let opened = File::options().create(true).append(true).open(file);
+    opened
+        .and_then(|mut opened| opened.write_all(format!("{line}\n").as_bytes()))
+        .with_context(|| format!("cannot write {}", file.display()))
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use super::groups::{GROUPS, SHARDS};
 use super::plan::{Job, Plan};
 use super::record::{Record, Results};
 
-/// A line for the release run and for each shard.
+/// A line for the release run and for each shard, and then the tests that have needed a repetition.
 pub(super) fn print_shards(plan: &Plan, record: &Record) -> anyhow::Result<()> {
     let durations = Durations::read()?;
     let results = record.results()?;
@@ -20,7 +20,29 @@ pub(super) fn print_shards(plan: &Plan, record: &Record) -> anyhow::Result<()> {
         let warning = if forecast.exceeds_budget() { " (too long)" } else { "" };
         println!("{name:15}{forecast}{warning}; {}", summary(&jobs, &results, SystemTime::now()));
     }
+
+    let repeated = repetitions(record)?;
+    if !repeated.is_empty() {
+        println!("\nThese have passed only when they were repeated; find the cause of each:");
+        println!("{}", repeated.join("\n"));
+    }
     Ok(())
+}
+
+/// A line for each job that has passed after a failure.
+pub(super) fn repetitions(record: &Record) -> anyhow::Result<Vec<String>> {
+    let results = record.results()?;
+    let mut lines = Vec::new();
+    for (id, commits) in record.failures()? {
+        if let Some(pass) = results.get(&id) {
+            lines.push(format!(
+                "{id} failed on {}, and passed on {}",
+                commits.join(", "),
+                pass.commit
+            ));
+        }
+    }
+    Ok(lines)
 }
 
 /// Each group with all of its tests, and then the shards.

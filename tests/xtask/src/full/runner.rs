@@ -1,4 +1,4 @@
-//! Runs jobs, and records each as soon as it has passed.
+//! Runs jobs, and records each as soon as it has ended.
 //!
 //! A result names a commit only if the tree was that commit at the beginning of the run, and at every result since.
 
@@ -14,6 +14,7 @@ use super::groups::{GROUPS, Group, SOURCE, Tests};
 use super::plan::{Build, Job};
 use super::record::{Pass, Record};
 use super::{checks, commit};
+use crate::nextest::End;
 use crate::steps::{Missing, Steps};
 use crate::{RELEASE, built, root};
 use crate::{conformance, debian, gate, nextest, package, packages, previous, selection};
@@ -161,7 +162,10 @@ impl<'a> Runner<'a> {
         self.ensure_may_begin()?;
 
         let begun = Instant::now();
-        step()?;
+        if let Err(error) = step() {
+            self.record.add_failure(id, &self.tested_commit())?;
+            return Err(error);
+        }
         self.record_pass(id, begun.elapsed())
     }
 
@@ -175,12 +179,17 @@ impl<'a> Runner<'a> {
         self.ensure_may_begin()?;
 
         let mut open = BTreeSet::from_iter(jobs.iter().map(|job| job.id()));
-        nextest::follow(command, |test, duration| {
+        nextest::follow(command, |test, end| {
             let Some(job) = jobs.iter().find(|job| job.test.as_deref() == Some(test)) else {
                 return Ok(());
             };
-            open.remove(&job.id());
-            self.record_pass(&job.id(), duration)
+            if !open.remove(&job.id()) {
+                return Ok(());
+            }
+            match end {
+                End::Passed(duration) => self.record_pass(&job.id(), duration),
+                End::Failed => self.record.add_failure(&job.id(), &self.tested_commit()),
+            }
         })?;
 
         // nextest accepts the name of an unknown test.
@@ -191,11 +200,15 @@ impl<'a> Runner<'a> {
     }
 
     fn record_pass(&self, id: &str, duration: Duration) -> anyhow::Result<()> {
+        self.record.add(&Pass::now(id, &self.tested_commit(), duration))
+    }
+
+    fn tested_commit(&self) -> String {
         let mut tested = self.commit.clone();
         if self.notice_change() && !tested.ends_with(commit::DIRTY) {
             tested += commit::DIRTY;
         }
-        self.record.add(&Pass::now(id, &tested, duration))
+        tested
     }
 
     fn ensure_may_begin(&self) -> anyhow::Result<()> {
@@ -224,6 +237,7 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
+    use crate::full::report;
 
     struct Scratch {
         repository: TempDir,
@@ -279,7 +293,22 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_step_is_not_recorded() {
+    fn a_test_that_has_needed_a_repetition_is_named() {
+        let scratch = Scratch::new();
+        let (runner, job) = (scratch.runner(), on_corosync("vip::moves"));
+        let twice = "FAIL [ 1.0s] tests-lab vip::moves\nFAIL [ 1.0s] tests-lab vip::moves";
+        runner.follow(&[&job], &mut reporting(twice, 100)).unwrap_err();
+        assert_eq!(report::repetitions(&scratch.record).unwrap(), [""; 0]);
+
+        scratch.record.forget(&[job.id()].into()).unwrap();
+        runner.follow(&[&job], &mut reporting("PASS [ 1.0s] tests-lab vip::moves", 0)).unwrap();
+        let commit = &runner.commit;
+        let expected = format!("on-corosync/vip::moves failed on {commit}, and passed on {commit}");
+        assert_eq!(report::repetitions(&scratch.record).unwrap(), [expected]);
+    }
+
+    #[test]
+    fn a_failed_step_is_no_result() {
         let scratch = Scratch::new();
         scratch.runner().step("docs", || Ok(())).unwrap();
         scratch.runner().step("model", || bail!("broken")).unwrap_err();
