@@ -5,6 +5,7 @@
 //! results are in `manual/src/developers/performance.md`.
 
 mod batch;
+mod commands;
 mod config;
 mod database;
 mod deployments;
@@ -42,6 +43,8 @@ use clap::Parser;
 /// Benchmarks Systole against Pacemaker and Corosync on this machine.
 #[derive(Parser)]
 enum Verb {
+    /// Processor time of everyday commands, by the number of resources. Needs root, curl and resource-agents
+    Commands(commands::Args),
     /// PostgreSQL write downtime after faults and planned moves, and its idle cost, compared with Patroni. Needs root and postgresql-15
     Database(database::Args),
     /// A database in two rooms: its commits, and the loss of the primary's room. Needs root, postgresql-15 and
@@ -97,6 +100,7 @@ fn main() -> anyhow::Result<()> {
     let verb = Verb::parse();
     build_systole()?;
     match verb {
+        Verb::Commands(args) => commands::run(&args),
         Verb::Database(args) => database::run(&args),
         Verb::Rooms(args) => rooms::run(&args),
         Verb::Deployments(args) => deployments::run(&args),
