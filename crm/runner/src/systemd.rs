@@ -273,7 +273,7 @@ async fn stop(unit: &Unit) -> zbus::Result<Outcome> {
         warn!("systemd may still apply the cluster's drop-in to {name}: {error}");
     }
 
-    let was_down = unit.activity().await? == Activity::Down;
+    let before = unit.activity().await?;
     let parts = parts::of(unit).await?;
     if let Some(failure) = parts::stop(&parts, &[Role::Trigger]).await? {
         return Ok(failure);
@@ -283,7 +283,7 @@ async fn stop(unit: &Unit) -> zbus::Result<Outcome> {
     if !is_success(&result) {
         return Ok(failed(format!("{name} did not stop (job {result}); {}", journal(name))));
     }
-    let outcome = leftovers::after_stop(unit, was_down).await?;
+    let outcome = leftovers::after_stop(unit, before).await?;
 
     if let Some(failure) = parts::stop(&parts, &[Role::Worker, Role::Follower, Role::Job]).await? {
         return Ok(failure);

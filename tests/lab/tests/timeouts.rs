@@ -18,6 +18,12 @@ const ABANDONED: &str = "[Service]\nExecStart=/bin/sleep 5555\nKillMode=none\n";
 /// It has no process, and never undoes its work.
 const RULES: &str = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n\
     ExecStop=/bin/sleep 4444\nTimeoutStopSec=2\n";
+/// It fails to undo its work.
+const BUSY: &str =
+    "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\nExecStop=/bin/false\n";
+/// The same, but it says that this does not matter.
+const CARELESS: &str =
+    "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\nExecStop=-/bin/false\n";
 
 /// An agent that advises more than the default, and records the timeout of its first start.
 const AGENT: &str = r#"#!/bin/sh
@@ -37,6 +43,8 @@ fn start() -> Cluster {
         ("deaf", DEAF),
         ("abandoned", ABANDONED),
         ("rules", RULES),
+        ("busy", BUSY),
+        ("careless", CARELESS),
     ] {
         lab = lab.unit(&format!("{name}.service"), text);
     }
@@ -98,6 +106,21 @@ fn a_unit_gets_its_time_then_a_kill_and_only_then_a_fence() {
     create_on_node2(&cluster, "rules", "systemd:rules");
     cluster.must("node1", "resource disable rules");
     cluster.wait("node2 is fenced", || cluster.fenced(began).contains("node2"));
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_oneshot_unit_whose_stop_command_fails_is_not_stopped() {
+    let cluster = start();
+    let began = Instant::now();
+    create_on_node2(&cluster, "careless", "systemd:careless");
+    create_on_node2(&cluster, "busy", "systemd:busy");
+    cluster.must("node1", "resource disable careless --wait");
+    assert!(cluster.fenced(began).is_empty());
+
+    cluster.must("node1", "resource move busy node1");
+    cluster.wait("it has moved", || is_active(&cluster, "busy", "node1"));
+    assert!(cluster.fenced(began).contains("node2"));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! What is left of a unit whose stop has timed out, and the forced stop that kills it.
+//! What is left of a unit whose stop has failed or timed out, and the forced stop that kills it.
 //!
 //! systemd reports a stop as done even if it has given up on it. With `SendSIGKILL=no` or `KillMode=process`, the
 //! unit's processes are then still running. With `KillMode=none`, it does not even wait for them.
@@ -49,14 +49,29 @@ async fn wait_for_abandoned(unit: &Unit) -> zbus::Result<()> {
     Ok(())
 }
 
-/// The outcome of a stop whose job is done. `was_down` says that the unit had nothing to undo.
-pub(super) async fn after_stop(unit: &Unit, was_down: bool) -> zbus::Result<Outcome> {
-    if unit.result().await.as_deref() != Some("timeout") {
+/// The outcome of a stop whose job is done. `before` is the unit's state before that job.
+pub(super) async fn after_stop(unit: &Unit, before: Activity) -> zbus::Result<Outcome> {
+    let name = &unit.name;
+    let result = unit.result().await;
+    if result.as_deref() != Some("timeout") {
         wait_for_abandoned(unit).await?;
+
+        // A oneshot unit that is up has no process that could fail, other than its stop commands.
+        let has_failed = before == Activity::Up && result.is_some_and(|word| word != "success");
+        if has_failed
+            && let Some(service) = Service::read(unit).await?
+            && service.is_oneshot
+            && let Some(obstacle) = service.unfinished_work()
+        {
+            return Ok(failed(format!(
+                "{name} may still be active: {obstacle}; {}",
+                journal(name)
+            )));
+        }
         return Ok(Outcome::done(code::OK));
     }
 
-    let name = &unit.name;
+    let was_down = before == Activity::Down;
     let service = Service::read(unit).await?.unwrap_or_default();
     let is_unfinished = !was_down && service.unfinished_work().is_some();
     if is_unfinished || !processes(unit).await?.is_empty() {

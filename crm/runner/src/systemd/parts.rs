@@ -322,8 +322,8 @@ pub(super) async fn after_start(unit: &Unit) -> zbus::Result<Outcome> {
 /// Stops the parts with one of these roles. Returns the first failure.
 pub(super) async fn stop(parts: &[Part], roles: &[Role]) -> zbus::Result<Option<Outcome>> {
     for Part { unit, .. } in parts.iter().filter(|part| roles.contains(&part.role)) {
-        let was_down = unit.activity().await? == Activity::Down;
-        if !was_down || jobs::has_start_job(unit).await? {
+        let before = unit.activity().await?;
+        if before != Activity::Down || jobs::has_start_job(unit).await? {
             let result = jobs::run(unit, "stop").await?;
             if !is_success(&result) {
                 let name = &unit.name;
@@ -335,7 +335,7 @@ pub(super) async fn stop(parts: &[Part], roles: &[Role]) -> zbus::Result<Option<
             sleep(POLL_INTERVAL).await;
         }
 
-        let outcome = leftovers::after_stop(unit, was_down).await?;
+        let outcome = leftovers::after_stop(unit, before).await?;
         if outcome.code != code::OK {
             return Ok(Some(outcome));
         }

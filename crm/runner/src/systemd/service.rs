@@ -33,7 +33,7 @@ const CLIENTS: [&str; 11] = [
 
 #[derive(Debug, Default)]
 pub(super) struct Service {
-    is_oneshot: bool,
+    pub(super) is_oneshot: bool,
     pub(super) remains_after_exit: bool,
     /// `None` for `infinity`.
     start_timeout: Option<Duration>,
@@ -99,7 +99,7 @@ impl Service {
         times(self.stop_timeout?, self.stop.len() + 1 + self.stop_post.len())
     }
 
-    /// Why the service may be active although its control group is empty, after a stop that has timed out.
+    /// Why the service may be active although its control group is empty, after a stop that has not succeeded.
     pub(super) fn unfinished_work(&self) -> Option<&'static str> {
         let has_succeeded = |(_, _, ignores_failure, .., code, status): &ExecCommand| {
             *code == libc::CLD_EXITED && (*status == 0 || *ignores_failure)
