@@ -13,7 +13,7 @@ use crm_api::faults::{LINK_DOWN, SMALL_MTU};
 use crm_procedures::Workloads;
 use crm_readiness::paths::{ATTRIBUTE, Closed, Findings, Narrow, Need, Place, Port, Purpose};
 use crm_scheduler::overview::{Overview, overview};
-use crm_service::{Code, Problem, Remedy};
+use crm_service::{Code, Problem, Remedy, Subject};
 
 use crate::names::list;
 use crate::servers::addresses::Addresses;
@@ -202,7 +202,7 @@ fn obstacles(view: &Overview) -> Vec<Obstacle> {
                     other.purpose == Purpose::Peers
                         && (other.address, other.port) == (closed.address, closed.port)
                 });
-            if let Some(is_defect) = judge(closed, &all).filter(|_| !is_repeated) {
+            if !is_repeated && let Some(is_defect) = judge(closed, &all) {
                 by_service.entry((&closed.service, is_defect)).or_default().push(closed);
             }
         }
@@ -281,10 +281,12 @@ pub(crate) fn risks(view: &Overview) -> Vec<Problem> {
     found
 }
 
-/// Whether this problem is one of [`problems`].
-pub(crate) fn is_defect(view: &Overview, problem: &Problem) -> bool {
-    problem.code == Code::HostNotReady
-        && problems(view).iter().any(|own| own.cause == problem.cause)
+/// Whether a defect keeps packets from this service on these nodes.
+pub(crate) fn obstructs(view: &Overview, subject: &Subject) -> bool {
+    let is_own = |one: &Obstacle| {
+        one.services.first() == subject.resource.as_ref() && one.nodes == subject.nodes
+    };
+    obstacles(view).iter().any(|one| one.is_defect && is_own(one))
 }
 
 /// A primitive that clients may not reach on a node.

@@ -142,7 +142,6 @@ codes! {
         SettingImpossible = "setting-impossible",
         SettingUnsafe = "setting-unsafe",
         SettingDoubtful = "setting-doubtful",
-        NodeStarved = "node-starved",
         Other = "other",
     }
     Notice {

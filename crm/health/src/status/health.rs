@@ -197,7 +197,7 @@ impl fmt::Display for Headline {
 /// Monitoring systems show only the summary, and a host's shortage is what nobody would guess.
 fn with_shortage(summary: String, problems: &[Problem]) -> String {
     let is_shortage =
-        |one: &&Problem| matches!(one.code, Code::NodeStarved | Code::StateDiskFailing);
+        |one: &&Problem| matches!(one.code, Code::HostProblem | Code::StateDiskFailing);
     match problems.iter().find(is_shortage) {
         Some(shortage) => format!("{summary} {}", shortage.cause),
         None => summary,

@@ -108,7 +108,7 @@ impl<'a> Known<'a> {
             by_top: BTreeMap::new(),
             waiting: BTreeMap::new(),
             shortages: (0..problems.len())
-                .filter(|at| problems[*at].code == Code::NodeStarved)
+                .filter(|at| problems[*at].code == Code::HostProblem)
                 .collect(),
         };
         let mut outages = Vec::new();
@@ -247,7 +247,8 @@ impl<'a> Known<'a> {
             return None;
         }
         let mut own = self.within(self.top(problem)?, Code::HostNotReady);
-        own.find(|(_, other)| paths::is_defect(&self.cluster.view, other)).map(|(at, _)| at)
+        own.find(|(_, other)| paths::obstructs(&self.cluster.view, &other.subject))
+            .map(|(at, _)| at)
     }
 
     fn stands_for_node(&self, problem: &Problem) -> bool {

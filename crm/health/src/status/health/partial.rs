@@ -76,7 +76,7 @@ pub(super) fn problems(cluster: &ClusterState) -> Vec<Problem> {
         let cause = format!("Node {node} is overloaded: {}", reports.cause());
         let remedy =
             "Reduce its load, raise its processor quota, or allow its daemon real-time priority";
-        found.push(Problem::new(Code::NodeStarved, cause, Remedy::repair(remedy)).on(node));
+        found.push(Problem::new(Code::HostProblem, cause, Remedy::repair(remedy)).on(node));
     }
 
     for (node, reports) in by_node(cluster, &[SMALL_MTU]) {

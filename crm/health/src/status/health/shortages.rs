@@ -32,7 +32,7 @@ pub(super) fn add(view: &Overview, status: &Status, problems: &mut Vec<Problem>)
         // The members see a starved node too, and its own CIB may be on the disk that has stalled.
         let is_stalled = own.iter().any(|spell| matches!(spell.shortage, Shortage::Disk(_)));
         problems.retain(|other| {
-            let is_same = other.code == Code::NodeStarved
+            let is_same = other.code == Code::HostProblem
                 || (is_stalled && other.code == Code::StateDiskFailing);
             !(is_same && other.is_on(name))
         });
@@ -44,7 +44,7 @@ pub(super) fn add(view: &Overview, status: &Status, problems: &mut Vec<Problem>)
             remedy = remedy
                 .then(". Then run", command!("systole resource cleanup --node {}", name).into());
         }
-        problems.push(Problem::new(Code::NodeStarved, cause, remedy).on(name));
+        problems.push(Problem::new(Code::HostProblem, cause, remedy).on(name));
     }
 }
 
