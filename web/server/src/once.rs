@@ -44,7 +44,8 @@ pub(crate) async fn run(
         return Ok(run_for_api(&app.replays, &user, &parts, &body, work)?.response().await);
     }
     let Some(confirmation) = confirmation_in(&body) else { return Ok(work.await) };
-    let replay = app.replays.run(Key::of_form(&user, confirmation), work, |_| true)?;
+    let key = Key::of_form(&user, confirmation);
+    let replay = app.replays.run(key, key, work, |_| true)?;
     let response = tokio::time::timeout(BROWSER_WAIT, replay.response()).await;
     Ok(response
         .unwrap_or_else(|_| Redirect::to(&format!("/actions/{confirmation}")).into_response()))
@@ -60,7 +61,8 @@ fn run_for_api(
     let condition = if_match(&request.headers).unwrap_or_default().to_owned();
     let own_key = idempotency_key(&request.headers);
     let line = format!("{} {} {condition}", request.method, request.uri);
-    let key = Key::of(user, &[line.as_bytes(), own_key.unwrap_or_default(), body]);
+    let whole = Key::of(user, &[line.as_bytes(), body]);
+    let key = own_key.map_or(whole, |own| Key::of(user, &[b"Idempotency-Key", own]));
 
     // The same request for the same version may be meant again, unless it has itself ended that version.
     let is_unique = own_key.is_some() || condition.starts_with(PREFIX);
@@ -68,7 +70,7 @@ fn run_for_api(
         let version = response.headers.get(header::ETAG).and_then(|value| value.to_str().ok());
         is_unique || version.is_some_and(|version| version.trim_matches('"') != condition)
     };
-    replays.run(key, work, is_kept)
+    replays.run(key, whole, work, is_kept)
 }
 
 fn idempotency_key(headers: &HeaderMap) -> Option<&[u8]> {

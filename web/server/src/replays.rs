@@ -68,51 +68,68 @@ impl Replay {
     }
 }
 
+struct Kept {
+    key: Key,
+    /// The digest of the whole request.
+    request: Key,
+    replay: Replay,
+}
+
 /// Oldest first.
 #[derive(Clone, Default)]
-pub(crate) struct Replays(Arc<Mutex<VecDeque<(Key, Replay)>>>);
+pub(crate) struct Replays(Arc<Mutex<VecDeque<Kept>>>);
 
 impl Replays {
-    fn lock(&self) -> MutexGuard<'_, VecDeque<(Key, Replay)>> {
+    fn lock(&self) -> MutexGuard<'_, VecDeque<Kept>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn find(&self, key: Key) -> Option<Replay> {
-        self.lock().iter().find(|(own, _)| *own == key).map(|(_, replay)| replay.clone())
+        self.lock().iter().find(|kept| kept.key == key).map(|kept| kept.replay.clone())
     }
 
     /// Starts `work`, unless the key is known. Its response is kept if `is_kept` says so.
+    ///
+    /// # Errors
+    /// If the key is known with another `request`, or if too many are running.
     pub(crate) fn run(
         &self,
         key: Key,
+        request: Key,
         work: impl Future<Output = Response> + Send + 'static,
         is_kept: impl FnOnce(&response::Parts) -> bool + Send + 'static,
     ) -> Result<Replay, Problem> {
         let mut all = self.lock();
-        if let Some((_, replay)) = all.iter().find(|(own, _)| *own == key) {
-            return Ok(replay.clone());
+        if let Some(kept) = all.iter().find(|kept| kept.key == key) {
+            if kept.request != request {
+                let text =
+                    "nothing was changed, because this Idempotency-Key belongs to another request";
+                let problem = Problem::new(StatusCode::UNPROCESSABLE_ENTITY, text);
+                return Err(problem.remedy("use a new key for each change"));
+            }
+            return Ok(kept.replay.clone());
         }
 
-        let mut bytes: usize = all.iter().map(|(_, replay)| replay.bytes()).sum();
+        let mut bytes: usize = all.iter().map(|kept| kept.replay.bytes()).sum();
         while all.len() >= RESPONSES_MAX || bytes > BYTES_MAX {
-            let oldest = all.iter().position(|(_, replay)| !replay.is_running());
-            let Some((_, dropped)) = oldest.and_then(|at| all.remove(at)) else {
+            let oldest = all.iter().position(|kept| !kept.replay.is_running());
+            let Some(dropped) = oldest.and_then(|at| all.remove(at)) else {
                 let text = format!("{RESPONSES_MAX} changes are in progress already");
                 return Err(
                     Problem::new(StatusCode::SERVICE_UNAVAILABLE, text).remedy("try again later")
                 );
             };
-            bytes = bytes.saturating_sub(dropped.bytes());
+            bytes = bytes.saturating_sub(dropped.replay.bytes());
         }
 
         let (sender, receiver) = watch::channel(None);
-        all.push_back((key, Replay(receiver.clone())));
+        all.push_back(Kept { key, request, replay: Replay(receiver.clone()) });
         let replays = self.clone();
         tokio::spawn(async move {
             let (parts, body) = work.await.into_parts();
             let Ok(body) = to_bytes(body, BYTES_MAX).await else { return };
             if !is_kept(&parts) {
-                replays.lock().retain(|(own, _)| *own != key);
+                replays.lock().retain(|kept| kept.key != key);
             }
             sender.send_replace(Some((parts, body)));
         });
@@ -131,7 +148,8 @@ mod tests {
         is_kept: bool,
     ) -> StatusCode {
         let work = async move { answer.into_response() };
-        let replay = replays.run(Key::of_form(user, "c"), work, move |_| is_kept).unwrap();
+        let key = Key::of_form(user, "c");
+        let replay = replays.run(key, key, work, move |_| is_kept).unwrap();
         replay.response().await.status()
     }
 
@@ -149,7 +167,7 @@ mod tests {
     async fn only_requests_that_have_ended_make_room() {
         let replays = Replays::default();
         let running = Key::of_form("ann", "running");
-        replays.run(running, std::future::pending(), |_| true).unwrap();
+        replays.run(running, running, std::future::pending(), |_| true).unwrap();
         for number in 0..=RESPONSES_MAX {
             status(&replays, &number.to_string(), StatusCode::OK, true).await;
         }

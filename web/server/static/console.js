@@ -36,7 +36,7 @@
   const titleWithoutVerdict = () => title.replace(/^[●○◐▲✖] /, "");
 
   const showUnknown = (reason) => {
-    const since = heard.toLocaleTimeString();
+    const since = heard.toLocaleTimeString([], { hourCycle: "h23" });
     const rest = main && !main.querySelector("#problem") ? " Below is the last known state." : "";
     const text = `The state is unknown since ${since}. ${reason}${rest}`;
     const place = document.getElementById("offline-reason");

@@ -77,8 +77,9 @@ mod tests {
 
     #[test]
     fn undo_does_not_revert_conflicting_later_changes() {
-        assert!(undo(A, A2, A3).is_err());
-        assert!(undo(A, A2, B).is_err());
+        let reason = |now| undo(A, A2, now).unwrap_err().to_string();
+        assert!(reason(A3).contains("the same elements: a; undo"), "{}", reason(A3));
+        assert!(reason(B).contains(": a no longer exists; undo"), "{}", reason(B));
         assert!(undo("", A, A2).is_err());
         let inside = "<primitive id=\"a\" type=\"x\"><operations/></primitive>";
         assert!(undo("", A, inside).is_err());

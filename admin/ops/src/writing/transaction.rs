@@ -78,7 +78,8 @@ impl Transaction {
     /// Runs `work` as a dry run, and then as this transaction, if it would still do what the user has `seen`.
     ///
     /// # Errors
-    /// [`ErrorKind::Outdated`] if the configuration or the effects have changed, and any error from `work`.
+    /// [`ErrorKind::Outdated`] if the configuration or the effects have changed, unless the loss of quorum explains
+    /// that, and any error from `work`.
     pub fn confirm(
         &self,
         cluster: &mut Cluster,
@@ -88,6 +89,12 @@ impl Transaction {
         let version = Some(seen.version.clone());
         let now = work(cluster, &Transaction { version: version.clone(), dry_run: true, ..*self })?;
         if !seen.covers(&now) {
+            // A new preview would only lead to this refusal.
+            let ring = cluster.membership_if_allowed()?;
+            if !now.changes.is_empty() && ring.is_some_and(|ring| !ring.quorate) {
+                let reason = "nothing was changed, because this partition has no quorum".to_owned();
+                return Err(crm_ipc::Error::Failed { code: crm_api::exit::QUORUM, reason }.into());
+            }
             return Err(ErrorKind::Outdated.error("the effects have changed since the preview"));
         }
         work(cluster, &Transaction { version, ..*self })

@@ -73,6 +73,9 @@ fn retry_requests(browser: &Browser<'_>) {
         assert_eq!((&first[0], &first[1]["applied"]), (&json!(200), &json!(true)), "{first}");
         assert_eq!(act(browser, "", "restart", header), first);
         assert_eq!(restarts(browser), before + 1, "{header:?}");
+        if header.0 == "Idempotency-Key" {
+            assert_eq!(act(browser, "", "disable", header)[0], 422);
+        }
     }
 
     // A confirmation serves only the change that was previewed.

@@ -95,7 +95,12 @@ fn a_form_with_the_focus_follows_a_failover_and_a_node_without_quorum_knows_noth
 
     // The only other member is cut off, and may be running everything.
     cluster.settle();
+    browser.open("/resources/web/change?action=restart");
     cluster.split_off("node1").unwrap();
+    cluster.wait_says("node1", "status", "no quorum");
+    browser.submit("This node has no quorum");
+
+    browser.open("/");
     browser.wait_text("This partition has no quorum");
     browser.wait_text("the primary may run in another partition");
     let panel = browser.text_of("#databases");
@@ -105,6 +110,7 @@ fn a_form_with_the_focus_follows_a_failover_and_a_node_without_quorum_knows_noth
     );
     cluster
         .wait("nothing is called stopped", || !browser.text_of("#resources").contains("Stopped"));
+    assert!(!browser.text_of("#resources").contains("0 of "), "{}", browser.text());
     browser.check_layout("cut-off");
 
     browser.open("/resources/web/change?action=disable");

@@ -51,9 +51,14 @@ fn the_packaged_console_validates_and_fences_once_by_ipmi() {
         assert!(browser.text_of("#error").contains(reason), "{}", browser.text());
     }
 
+    cluster.must("node1", "resource create web ocf:systole:dummy --disabled");
+    cluster.must("node1", "constraint location web prefers node3=100");
+    cluster.must("node1", "resource enable web --wait=60");
     cluster.settle();
     let since = Instant::now();
     browser.open("/nodes/node3/change?action=fence");
+    browser.wait_text("Interrupt web");
+    browser.check_layout("fence");
     browser.set("name", "node3");
     browser.submit_repeatedly("Done.");
     assert_eq!(Vec::from_iter(cluster.fenced(since)), ["node3"]);

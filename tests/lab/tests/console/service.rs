@@ -45,12 +45,21 @@ fn a_service_has_one_page_and_its_failed_drill_is_seen_everywhere() {
     cluster.must("node1", "resource meta www-server check=http://localhost/ files=/etc/site");
     cluster.must("node1", "resource meta www recovery-target=5min");
     browser.open("/resources/www");
-    for text in ["10.77.0.100", "www-server: answers", "/etc/site", "and no drill has measured it"]
-    {
+    for text in [
+        "10.77.0.100",
+        "www-server: answers",
+        "www-server: /etc/site",
+        "and no drill has measured it",
+    ] {
         browser.wait_text(text);
     }
 
+    browser.open("/resources/www-server");
+    cluster.wait("the member has its state", || browser.text_of(".pill").contains("Started"));
+    browser.open("/resources/www");
+
     reload(&browser);
+    refuse_a_reload(&browser);
     fail_a_drill(&browser);
 }
 
@@ -67,6 +76,19 @@ fn reload(browser: &Browser<'_>) {
     browser.submit_repeatedly("Copied to node2 and node3");
     browser.check_layout("reloaded");
     assert_eq!(cluster.sh("node3", "cat /etc/site/conf").unwrap(), "edited\n");
+}
+
+fn refuse_a_reload(browser: &Browser<'_>) {
+    let cluster = browser.cluster;
+    for node in ["node1", "node2"] {
+        cluster.sh(node, "hostname >/etc/site/conf").unwrap();
+    }
+    browser.open("/resources/www");
+    browser.click("link text", "Reload");
+    browser.wait_text("Reload www-server on node1");
+    browser.submit("Reason: www-server was not reloaded: on node2");
+    browser.check_layout("reload-refused");
+    cluster.must("node1", "resource reload www --from node1");
 }
 
 fn fail_a_drill(browser: &Browser<'_>) {

@@ -42,7 +42,7 @@ fn a_rolling_update_is_begun_resumed_and_aborted() {
     browser.enter("#healthy_time", "s");
     browser.click("xpath", "//button[.='Preview']");
     browser.wait_text("Update the instances of web-clone one at a time");
-    browser.picture("update-form", 375, "light");
+    browser.check_layout("update-form");
     browser.click("xpath", "//button[.='Begin the update']");
     browser.wait_text("awaits approval");
     browser.picture("update", 1100, "light");

@@ -61,8 +61,7 @@ fn execute(cluster: &mut Cluster, transaction: &Transaction, id: &str) -> anyhow
             let reloaded = reload::reload(cluster, &server, None, false)?;
             lines.extend(reloaded.lines().iter().map(|line| format!("{}: {line}", server.id)));
             match reloaded.error() {
-                Some(error) if lines.is_empty() => return Err(error),
-                Some(error) => return Err(error.context(lines.join(" "))),
+                Some(error) => return Err(failure(error, &lines).into()),
                 None => continue,
             }
         }
@@ -84,4 +83,12 @@ fn execute(cluster: &mut Cluster, transaction: &Transaction, id: &str) -> anyhow
         version: version(&cib),
         ..Changed::default()
     })
+}
+
+/// The reason of a failed reload, followed by what has been done.
+fn failure(error: anyhow::Error, done: &[String]) -> Problem {
+    let problem = Problem::from(error);
+    let reason = problem.detail.replace('\n', "; ");
+    let detail = format!("{}. {}", reason.trim_end_matches('.'), done.join(" "));
+    Problem { detail: detail.trim_end_matches(['.', ' ']).to_owned(), ..problem }
 }

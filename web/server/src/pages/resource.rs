@@ -41,7 +41,7 @@ struct Page {
     /// Not `service`, which the template of a bundle's containers uses.
     known: Service,
     drill: Option<Report>,
-    /// The state of a top-level resource.
+    /// The state of a top-level resource, or of a member of a group.
     health: Option<(Severity, String)>,
     /// The resources that a group, clone or bundle contains.
     members: Vec<String>,
@@ -136,6 +136,10 @@ pub(super) async fn show(
     let says = |name: &str, value: &str| options.contains(&(name.to_owned(), value.to_owned()));
     let members =
         element.into_iter().flat_map(Node::children).filter(|child| KINDS.contains(&child.name()));
+    let tops = state.status.resources.iter();
+    let grouped = tops.clone().filter(|top| top.instances.is_none()).flat_map(|top| &top.members);
+    let shown = tops.chain(grouped).find(|own| own.id == id);
+
     render(&Page {
         frame: Frame::new(&app, &user, "overview"),
         kind: element.and_then(entry::agent).unwrap_or_else(|| kind.to_owned()),
@@ -149,12 +153,7 @@ pub(super) async fn show(
         application: application::containing(&state.cib, &id).map(str::to_owned),
         update: update.map(|update| update.summary),
         done: after.done,
-        health: state
-            .status
-            .resources
-            .iter()
-            .find(|top| top.id == id)
-            .map(|top| (state.tone(top), health::words(top))),
+        health: shown.map(|own| (state.tone(own), health::words(own))),
         members: members.filter_map(|member| member.attr("id")).map(str::to_owned).collect(),
         may,
         is_disabled: says("target-role", "Stopped"),
