@@ -214,7 +214,7 @@ impl Report<'_> {
             ..ssh::Options::BATCH
         };
         // Another program may know the node only by its name.
-        let address = address_of(node).filter(|_| options.program.is_none());
+        let address = if options.program.is_none() { address_of(node) } else { None };
         let login = match Login::open_node(node, address.as_deref(), &options) {
             Ok(login) => login,
             Err(error) => {

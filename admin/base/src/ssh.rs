@@ -219,7 +219,8 @@ impl Login {
         }
 
         // The person comes first, because a refused login of root can raise an alarm.
-        let person = crm_host::person::behind_this_process().filter(|_| options.program.is_none());
+        let person =
+            if options.program.is_none() { crm_host::person::behind_this_process() } else { None };
         let mut accounts = vec![None];
         if person.is_some() {
             accounts.insert(0, person.clone());

@@ -207,7 +207,8 @@ impl Daemon {
             self.heartbeat.beat();
             let wait = Step::HostChecks.run(|| self.check_host());
 
-            let (mut first_event, mut first_request) = (None, None);
+            let mut first_event = None;
+            let mut first_request = None;
             let wake_at = std::time::Instant::now() + wait;
             tokio::select! {
                 biased;

@@ -92,9 +92,10 @@ impl TenureFiles {
         const MISSING: &str = "is not on any interface";
 
         // The operator may have moved an unmanaged address to another host.
-        let Some(mut tenure) = self.read().filter(|_| !self.unmanaged.exists()) else {
+        if self.unmanaged.exists() {
             return Err(MISSING.to_owned());
-        };
+        }
+        let mut tenure = self.read().ok_or(MISSING)?;
         let uptime = clock_gettime(ClockId::CLOCK_MONOTONIC).map_err(|_| MISSING)?;
         tenure.admit_restoration(Duration::from(uptime).as_secs())?;
 

@@ -110,7 +110,7 @@ pub(crate) async fn begin(
     if !writer.dry_run {
         app.drills.begin(&writer.caller.name, &name)?;
     }
-    let confirmation = expected.confirmation.clone().filter(|_| writer.dry_run);
+    let confirmation = if writer.dry_run { expected.confirmation.clone() } else { None };
     Ok(Written(Changed { applied: !writer.dry_run, confirmation, ..expected }))
 }
 

@@ -233,7 +233,7 @@ pub(super) fn reason(messages: &str) -> Option<String> {
     let death = since_start.find(|line| is_death(line)).and_then(|line| after(&["LOG:"], line));
     let severe = lines.clone().find_map(|line| after(&["PANIC:", "error:", "FATAL:"], line));
     let has_panicked = lines.clone().any(|line| line.contains("PANIC:"));
-    let severe = death.filter(|_| !has_panicked).or(severe);
+    let severe = if has_panicked { severe } else { death.or(severe) };
     // pgBackRest ends with a line about its duration.
     let severe = severe.or_else(|| {
         lines.clone().find_map(|line| after(&["ERROR:"], line).filter(|text| text.starts_with('[')))

@@ -11,7 +11,7 @@ use super::cases::{Case, NodeFault};
 /// What has failed, and what its host was short of.
 pub(super) fn of(case: &Case<'_>) -> Cause {
     let mut cause = of_first_fault(case);
-    let first = case.nodes.first().filter(|_| !case.is_of_resource);
+    let first = if case.is_of_resource { None } else { case.nodes.first() };
     let is_switched_off = |fault: &NodeFault<'_>| {
         fault.is_deliberate || matches!(fault.declared, Some((_, Reason::PowerOff)))
     };
