@@ -29,6 +29,7 @@ fn drill(site: &Site, command: &str) -> Value {
         last["steps"].is_array() && last != previous
     });
     println!("{}", site.run("node2", "systole drill report || true"));
+    println!("'{}' has taken {} ms", command.trim(), last["took_ms"]);
     last
 }
 

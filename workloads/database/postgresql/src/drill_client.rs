@@ -25,10 +25,12 @@ use crate::sql::literal;
 
 /// A session with a primary that is gone hangs for this long. The others find the new primary meanwhile.
 const COMMIT_TIME: Duration = Duration::from_secs(4);
+/// A busy host needs seconds for a login. If that were given up, each new attempt would add to its load.
+const LOGIN_TIME: Duration = Duration::from_secs(10);
 const SESSIONS_MAX: usize = 3;
 /// For reading back and removing the objects of half an hour.
 const REVIEW_TIME: Duration = Duration::from_secs(20);
-/// Enough for a few logins that time out. The drill waits a minute for the reading and the removal together.
+/// Enough for a few logins that are refused. The drill waits a minute for the reading and the removal together.
 const RETRY_TIME: Duration = Duration::from_secs(10);
 /// A refusal comes at once, and each attempt starts a `psql`.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -50,10 +52,11 @@ pub(super) fn watch(context: &Context) -> Result<(), Failure> {
     let acknowledged = Mutex::new(BTreeSet::new());
     let commit = |number: u64| {
         let known = idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
+        let time = if known.is_some() { COMMIT_TIME } else { LOGIN_TIME + COMMIT_TIME };
         let mut session = known.map_or_else(|| server.session(), Ok)?;
 
         let mark = format!("{round}/{number}");
-        session.ask(&format!("select lo_from_bytea(0, {})", literal(&mark)), COMMIT_TIME)?;
+        session.ask(&format!("select lo_from_bytea(0, {})", literal(&mark)), time)?;
         acknowledged.lock().unwrap_or_else(PoisonError::into_inner).insert(mark);
         idle.lock().unwrap_or_else(PoisonError::into_inner).push(session);
         Ok(())
@@ -126,8 +129,10 @@ impl Server<'_> {
         let target = conninfo(&self.config, &hosts, "systole_drill");
         let mut psql = self.installation.command("psql");
         psql.args(["--no-psqlrc", "--no-password", "--quiet", "--no-align", "--tuples-only"]);
-        psql.arg("--set=ON_ERROR_STOP=1")
-            .arg(format!("--dbname={target} target_session_attrs=read-write"));
+        psql.arg("--set=ON_ERROR_STOP=1").arg(format!(
+            "--dbname={target} target_session_attrs=read-write connect_timeout={}",
+            LOGIN_TIME.as_secs()
+        ));
         psql.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         Session::of(psql.spawn().map_err(|error| format!("psql cannot be run: {error}"))?)
     }
