@@ -12,8 +12,8 @@ use crate::observation::{Instance, Observation};
 
 /// A step does not wait for a monitor with a longer interval.
 pub(super) const MONITOR_INTERVAL_MAX: Duration = Duration::from_secs(60);
-/// The time for that monitor to run, and for its node to publish the result.
-pub(super) const MONITOR_MARGIN: Duration = Duration::from_secs(5);
+/// The time for that monitor to run on a busy host, and for its node to publish the result.
+pub(super) const MONITOR_MARGIN: Duration = Duration::from_secs(20);
 
 impl Course {
     pub(super) fn interrupts(&self, unit: &Unit) -> bool {
