@@ -10,7 +10,7 @@
 //!   its first run and every later change of its result; any other run is an [`Effect::Unchanged`] or
 //!   [`Effect::Tolerated`]);
 //! - a run that exceeds its timeout is killed once, and reported as timed out however its process exits. For a
-//!   built-in agent, delays from an overloaded host extend the timeout, by at most [`Operation::allowance`];
+//!   built-in agent or a unit, delays from an overloaded host extend the timeout, by at most [`Operation::allowance`];
 //! - a stop of a unit or container that times out is followed by one forced stop, if a fence would follow;
 //! - an operation whose agent could not be asked is repeated within its timeout. No report has
 //!   [`Status::CouldNotAsk`];
@@ -98,10 +98,11 @@ impl Operation {
     }
 
     /// The most by which an overloaded host can extend this operation's timeout. It is zero except
-    /// for built-in agents: all others keep Pacemaker's timeouts.
+    /// for built-in agents, and for units, which wait for systemd's reloads. All others keep Pacemaker's timeouts.
     pub fn allowance(&self) -> Duration {
         let is_built_in = self.agent.provider.as_deref() == Some(environment::NATIVE_PROVIDER);
-        if is_built_in { OVERLOAD_ALLOWANCE } else { Duration::ZERO }
+        let is_unit = matches!(self.agent.class.as_str(), "systemd" | "service");
+        if is_built_in || is_unit { OVERLOAD_ALLOWANCE } else { Duration::ZERO }
     }
 
     /// The longest time from the request to the result, in milliseconds, not counting any wait

@@ -9,6 +9,7 @@
 //! Administration, "OCF Resource Agents".
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::io::ErrorKind;
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
@@ -249,7 +250,7 @@ impl Agents {
             "stonith" => self.run_fence_device(operation, hidden, kill).await,
             "lsb" => run_lsb(operation, hidden, kill).await,
             "service" => self.run_service(operation, hidden, kill).await,
-            "systemd" => exits.during(operation, systemd::run(operation, kill)).await,
+            "systemd" => self.run_unit(operation, kill).await,
             class => Outcome::broken(
                 Status::NotInstalled,
                 code::NOT_INSTALLED,
@@ -269,8 +270,16 @@ impl Agents {
         let script = Path::new("/etc/init.d").join(&operation.agent.name);
         match lookup::exists(&script, &mut kill).await {
             Ok(true) => run_lsb(operation, secrets, kill).await,
-            Ok(false) => self.exits.during(operation, systemd::run(operation, kill)).await,
+            Ok(false) => self.run_unit(operation, kill).await,
             Err(error) => to_outcome(operation, secrets, Err(error)),
+        }
+    }
+
+    /// Runs a unit's operation, and tells the executor for how long reloads of systemd hold it up.
+    async fn run_unit(&self, operation: &Operation, kill: oneshot::Receiver<()>) -> Outcome {
+        tokio::select! {
+            outcome = self.exits.during(operation, systemd::run(operation, kill)) => outcome,
+            never = report_reloads(&operation.resource, &self.inputs) => match never {},
         }
     }
 
@@ -451,6 +460,16 @@ async fn report_overload(pid: oneshot::Receiver<Pid>, resource: String, inputs: 
         let time = meter.sample();
         if !time.is_zero() {
             inputs.send(Input::AgentHeldUp { resource: resource.clone(), time }).await;
+        }
+    }
+}
+
+async fn report_reloads(resource: &str, inputs: &Inputs) -> Infallible {
+    loop {
+        tokio::time::sleep(SAMPLE_EVERY).await;
+        if systemd::is_reloading() {
+            let resource = resource.to_owned();
+            inputs.send(Input::AgentHeldUp { resource, time: SAMPLE_EVERY }).await;
         }
     }
 }

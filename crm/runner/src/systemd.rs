@@ -101,6 +101,11 @@ pub(crate) async fn run(operation: &Operation, kill: oneshot::Receiver<()>) -> O
     }
 }
 
+/// Whether systemd answers nothing at present, because it reads all units anew.
+pub(crate) fn is_reloading() -> bool {
+    bus::Bus::is_reloading()
+}
+
 /// Probes a unit that is not a resource yet. One whose state would say nothing about its service is "not configured".
 pub(crate) async fn try_out(operation: &Operation, mut kill: oneshot::Receiver<()>) -> Outcome {
     let name = unit_name(&operation.agent.name);

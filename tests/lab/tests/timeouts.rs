@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use serde_json::json;
 use tests_lab::{Bmc, Cluster, Lab};
 
 /// It saves for longer than the default timeout.
@@ -121,6 +122,39 @@ fn a_oneshot_unit_whose_stop_command_fails_is_not_stopped() {
     cluster.must("node1", "resource move busy node1");
     cluster.wait("it has moved", || is_active(&cluster, "busy", "node1"));
     assert!(cluster.fenced(began).contains("node2"));
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_slow_reload_of_systemd_is_not_taken_from_the_time_of_a_unit() {
+    let cluster = start();
+    let began = Instant::now();
+    cluster.must(
+        "node1",
+        "resource create quick systemd:careless op start timeout=3s op stop timeout=3s --disabled",
+    );
+    cluster.must("node1", "constraint location quick prefers node2=100");
+    cluster.settle();
+    let delay_reloads = |seconds: u32| {
+        let generator = "/run/systemd/system-generators/slow";
+        let script =
+            format!("printf '#!/bin/sh\\nsleep {seconds}\\n' | install -D /dev/stdin {generator}");
+        cluster.sh("node2", &script).unwrap();
+    };
+
+    delay_reloads(6);
+    cluster.must("node1", "resource enable quick --wait");
+    assert_eq!(cluster.json("node1", "status").unwrap()["failures"], json!([]));
+
+    // That is longer than the stop and the forced stop together.
+    delay_reloads(35);
+    cluster.must("node1", "resource disable quick");
+    cluster.wait_for(Duration::from_secs(90), "it has stopped", || {
+        !is_active(&cluster, "careless", "node2")
+    });
+    cluster.settle();
+    assert_eq!(cluster.json("node1", "status").unwrap()["failures"], json!([]));
+    assert!(cluster.fenced(began).is_empty());
 }
 
 #[test]

@@ -81,6 +81,13 @@ impl Bus {
         opened
     }
 
+    /// Whether systemd is reloading, on anybody's order, or a reload of this process is about to begin.
+    pub(super) fn is_reloading() -> bool {
+        let Ok(shared) = SHARED.try_lock() else { return false };
+        let Shared::Open(bus) = &*shared else { return false };
+        bus.signals.is_reloading() || bus.last_reload.try_lock().is_err()
+    }
+
     async fn open() -> zbus::Result<Bus> {
         let bus = Bus {
             connection: Connection::system().await?,

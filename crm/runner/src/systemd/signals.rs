@@ -32,7 +32,7 @@ pub(super) struct Signals {
     job_ends: broadcast::Sender<JobEnd>,
     /// By the object path of the unit.
     watched: Mutex<BTreeMap<String, watch::Sender<()>>>,
-    reloads: watch::Sender<()>,
+    is_reloading: watch::Sender<bool>,
     is_lost: watch::Sender<bool>,
 }
 
@@ -55,7 +55,7 @@ impl Signals {
             systemd: OnceLock::new(),
             job_ends: broadcast::Sender::new(JOB_ENDS_MAX),
             watched: Mutex::default(),
-            reloads: watch::Sender::new(()),
+            is_reloading: watch::Sender::new(false),
             is_lost: watch::Sender::new(false),
         }
     }
@@ -70,8 +70,12 @@ impl Signals {
     }
 
     /// The receiver is notified when systemd begins or ends a reload.
-    pub(super) fn reloads(&self) -> watch::Receiver<()> {
-        self.reloads.subscribe()
+    pub(super) fn reloads(&self) -> watch::Receiver<bool> {
+        self.is_reloading.subscribe()
+    }
+
+    pub(super) fn is_reloading(&self) -> bool {
+        *self.is_reloading.borrow()
     }
 
     /// The receiver is notified whenever the unit may have ceased to be active.
@@ -143,7 +147,9 @@ impl Signals {
                     let _ = self.job_ends.send(JobEnd { job, unit, result });
                 }
             }
-            "Reloading" if is_from_systemd => self.reloads.send_replace(()),
+            "Reloading" if is_from_systemd => {
+                self.is_reloading.send_replace(message.body().deserialize().unwrap_or(false));
+            }
             "PropertiesChanged" if is_from_systemd => {
                 // Each reload causes this signal for every unit. If all watches asked for the state then, their calls
                 // would delay the operations.
