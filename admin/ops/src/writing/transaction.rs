@@ -91,7 +91,7 @@ impl Transaction {
         if !seen.covers(&now) {
             // A new preview would only lead to this refusal.
             let ring = cluster.membership_if_allowed()?;
-            if !now.changes.is_empty() && ring.is_some_and(|ring| !ring.quorate) {
+            if ring.is_some_and(|ring| !ring.quorate) {
                 let reason = "nothing was changed, because this partition has no quorum".to_owned();
                 return Err(crm_ipc::Error::Failed { code: crm_api::exit::QUORUM, reason }.into());
             }

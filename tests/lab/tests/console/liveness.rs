@@ -95,9 +95,11 @@ fn a_form_with_the_focus_follows_a_failover_and_a_node_without_quorum_knows_noth
 
     // The only other member is cut off, and may be running everything.
     cluster.settle();
-    browser.open("/resources/web/change?action=restart");
+    browser.open("/resources/web/change?action=disable");
     cluster.split_off("node1").unwrap();
-    cluster.wait_says("node1", "status", "no quorum");
+    cluster.wait("node1 has no quorum", || {
+        cluster.json("node1", "status").is_ok_and(|status| status["quorate"] == false)
+    });
     browser.submit("This node has no quorum");
 
     browser.open("/");
