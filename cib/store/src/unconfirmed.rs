@@ -240,7 +240,7 @@ mod tests {
         let (before, now) = waiting("old", "new");
         let refused =
             rollback_operation(&changed(&now, "type=\"new\"", "type=\"newer\"")).unwrap_err();
-        assert!(refused.contains("primitive[@id='a']"), "{refused}");
+        assert!(refused.ends_with("the same elements: a"), "{refused}");
         // The change was reverted manually.
         let undone = changed(&now, "type=\"new\"", "type=\"old\"");
         assert_eq!(told(&done(&undone, &rollback_operation(&undone).unwrap())), told(&before));
