@@ -4,7 +4,7 @@
 //! erases it. So the member that runs a start keeps the record on its own disk, and a reinstalled host has none.
 //!
 //! Invariants:
-//! - a record applies only to the definition with which the resource was started, and a success only to the files that it had;
+//! - a record applies only to the definition with which the resource was started or reloaded, and a success only to the files that it had;
 //! - a start counts only after a monitor has succeeded that began at least [`PROBATION`] later. No timer confirms it;
 //! - a failure stays until a [`Trial`] that is at least as hard succeeds, or the operator says that the node is repaired;
 //! - a success is forgotten when a check of the resource's needs has passed and then fails.
@@ -171,6 +171,10 @@ impl EvidenceLog {
 
         match operation.action.as_str() {
             "start" | "migrate_from" if is_done && outcome.code == code::OK => {
+                self.begin_probation(place, operation, (*began + *ran, at_ms));
+            }
+            // It goes on with other parameters, as each database does soon after its creation.
+            _ if operation.is_reload() && is_done && outcome.code == code::OK => {
                 self.begin_probation(place, operation, (*began + *ran, at_ms));
             }
             // The cluster itself finds out when the host has what the agent says it lacks.
@@ -360,15 +364,22 @@ mod tests {
 
     use super::*;
 
-    #[derive(Default)]
     struct Test {
         log: EvidenceLog,
         now: Instant,
+        port: &'static str,
+    }
+
+    impl Default for Test {
+        fn default() -> Test {
+            Test { log: EvidenceLog::default(), now: Instant::default(), port: "80" }
+        }
     }
 
     impl Test {
         fn run(&mut self, action: &str, code: i32) {
-            let params = [("port", "80"), ("CRM_meta_timeout", "20000"), ("crm_feature_set", "3")];
+            let params =
+                [("port", self.port), ("CRM_meta_timeout", "20000"), ("crm_feature_set", "3")];
             let operation = Operation {
                 resource: "web:1".to_owned(),
                 action: action.replace("probe", "monitor"),
@@ -420,6 +431,20 @@ mod tests {
 
     fn failed(trial: Trial) -> Finding {
         Finding::Failed(Failure { trial, reason: "no certificate".to_owned() })
+    }
+
+    #[test]
+    fn a_reload_with_other_parameters_counts_as_their_start() {
+        let mut test = Test::default();
+        test.run("start", code::OK);
+        test.port = "81";
+        test.run("reload-agent", code::OK);
+        test.now = test.now + PROBATION;
+        test.run("monitor", code::OK);
+
+        let record = &test.log.records()["beta"]["web"];
+        assert_eq!(record.definition, Definition::of(&agent(), [("port", "81")].into_iter()));
+        assert_eq!(record.finding, Finding::Ran);
     }
 
     #[test]
