@@ -133,7 +133,11 @@ impl Firewall {
             Firewall::Nftables { .. } | Firewall::Iptables { .. } => {
                 format!("on {node}, run {listed}, and add that to the rules that it loads at boot")
             }
-            Firewall::Firewalld { .. } | Firewall::Ufw => format!("on {node}, run {listed}"),
+            Firewall::Firewalld { .. } | Firewall::Ufw => {
+                format!(
+                    "on {node}, run {listed}; if that rule exists, remove the one that overrides it"
+                )
+            }
         }
     }
 }

@@ -208,9 +208,12 @@ fn each_firewall_has_its_command() {
     assert_eq!(
         advice(Firewall::Firewalld { zone: Some("internal".into()) }),
         "on b, run 'firewall-cmd --zone=internal --add-port=53/udp' and \
-         'firewall-cmd --permanent --zone=internal --add-port=53/udp'"
+         'firewall-cmd --permanent --zone=internal --add-port=53/udp'; if that rule exists, remove the one that overrides it"
     );
-    assert_eq!(advice(Firewall::Ufw), "on b, run 'ufw allow 53/udp'");
+    assert_eq!(
+        advice(Firewall::Ufw),
+        "on b, run 'ufw allow 53/udp'; if that rule exists, remove the one that overrides it"
+    );
 
     let chains = vec![["inet", "filter", "input"].map(String::from)];
     let nftables = advice(Firewall::Nftables { chains });
