@@ -1,7 +1,7 @@
 //! The tutorial's last step, with an address, a unit, a container and PostgreSQL.
 
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tests_lab::Site;
@@ -12,6 +12,10 @@ use super::{
 };
 
 const HEADING: &str = "8. Prove the failover";
+/// The full drill restarts a guest six times.
+const DRILL_TIME: Duration = Duration::from_secs(1800);
+/// Each question is a login, which takes seconds of a guest's processor.
+const POLL_INTERVAL: Duration = Duration::from_secs(20);
 
 /// Starts a drill, and returns its report. The drill may restart the node, so only the report tells its end.
 fn drill(site: &Site, command: &str) -> Value {
@@ -23,11 +27,13 @@ fn drill(site: &Site, command: &str) -> Value {
     println!("{said}");
     assert!(!said.contains("a drill needs"), "the drill was refused");
 
-    let mut last = Value::Null;
-    site.until("the drill has ended", || {
+    let began = Instant::now();
+    let mut last = report();
+    while !last["steps"].is_array() || last == previous {
+        assert!(began.elapsed() < DRILL_TIME, "the drill has not ended\n{}", site.report());
+        std::thread::sleep(POLL_INTERVAL);
         last = report();
-        last["steps"].is_array() && last != previous
-    });
+    }
     println!("{}", site.run("node2", "systole drill report || true"));
     println!("'{}' has taken {} ms", command.trim(), last["took_ms"]);
     last
