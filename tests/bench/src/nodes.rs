@@ -29,6 +29,9 @@ pub(crate) struct Args {
     /// Seconds for which the membership must stay stable
     #[arg(long, default_value_t = 60)]
     stay: u64,
+    /// Number of resources that are monitored every 10 s meanwhile; their agents' time does not count
+    #[arg(long, default_value_t = 0)]
+    monitors: usize,
     /// Also cut all nodes off from each other for these numbers of seconds, with fence devices
     #[arg(long, value_name = "SECONDS", value_delimiter = ',')]
     cut: Vec<u64>,
@@ -60,6 +63,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
             let testbed = Testbed::boot(*stack, lab)?;
             let result = start(&testbed, &mut report).and_then(|()| {
                 testbed.ignore_shared_load()?;
+                start_monitors(&testbed, args.monitors)?;
                 stay(&testbed, args.stay, &mut report)?;
                 cut_all(&testbed, &args.cut, &mut report)?;
                 lose_node(&testbed, &testbed.wait_ready()?, &mut report)
@@ -83,6 +87,15 @@ fn start(testbed: &Testbed, report: &mut Report) -> anyhow::Result<()> {
     report.add_time(stack, "the DC is idle", began.elapsed());
     report.add_time(stack, "CPU time of all daemons until then", cpu_time(testbed)?);
     Ok(())
+}
+
+fn start_monitors(testbed: &Testbed, count: usize) -> anyhow::Result<()> {
+    if count == 0 {
+        return Ok(());
+    }
+    let no_fencing = ["crm_attribute", "--name", "stonith-enabled", "--update", "false"];
+    testbed.run(&testbed.nodes()[0], &no_fencing)?;
+    testbed.configure(&config::dummies(config::DUMMY_AGENT, count))
 }
 
 /// The event streams of all nodes; none with Pacemaker.
