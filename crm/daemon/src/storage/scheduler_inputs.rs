@@ -138,7 +138,8 @@ pub(crate) fn write(new: &New, cib: &Doc, now_s: i64, owner: &Owner) -> io::Resu
     let name = file_name(&new.path);
     let part = format!("{name}.part");
     let xml = doc.root().to_xml(Style::Pretty);
-    let mut packed = BzEncoder::new(directory.create(&part)?, level(xml.len()));
+    // Larger blocks save a sixth of the space, but take half as long again.
+    let mut packed = BzEncoder::new(directory.create(&part)?, Compression::fast());
     packed.write_all(xml.as_bytes())?;
     owner.give(&packed.finish()?)?;
     directory.rename(&part, &name)?;
@@ -149,13 +150,6 @@ pub(crate) fn write(new: &New, cib: &Doc, now_s: i64, owner: &Owner) -> io::Resu
 
 fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
-}
-
-/// The level whose block size, in steps of 100 kB, fits the whole text: a larger one does not
-/// compress better, and costs memory and time.
-fn level(bytes: usize) -> Compression {
-    let blocks = u32::try_from(bytes.div_ceil(100_000)).unwrap_or(u32::MAX);
-    Compression::new(blocks.clamp(1, 9))
 }
 
 #[cfg(test)]
