@@ -35,6 +35,12 @@ fn assert_runs_in(site: &Site, node: &str, program: &str, domain: &str) {
     assert!(labels.contains(&format!(":{domain}:")), "{program} runs as {labels}");
 }
 
+/// Runs a dry run that has to find a change.
+#[track_caller]
+fn preview(site: &Site, command: &str) -> String {
+    site.run("node1", &format!("{command} && exit 1 || test $? = 10"))
+}
+
 /// Adds what the RPM has beyond the Debian package.
 fn install(site: &Site) {
     let package = block("1. Install", 0);
@@ -66,11 +72,11 @@ fn try_the_next_port_and_an_adoption(site: &Site) {
     }
     site.run("node1", "firewall-cmd --add-port=5433/tcp");
     site.run("node2", "ufw allow 5433/tcp");
-    let said = site.run("node1", create);
+    let said = preview(site, create);
     assert!(said.contains("the database uses 5433"), "{said}");
 
     let adopt = format!("{create} --adopt /var/lib/postgresql/17/main --nodes node1");
-    site.run("node1", &adopt);
+    preview(site, &adopt);
 }
 
 fn change_the_database(site: &Site) {
