@@ -139,7 +139,9 @@ fn wait_until_all_is_served(site: &Site) {
 
 /// A denial that nothing has noticed would fill the log of a real host.
 fn assert_only_provoked_denials(site: &Site, node: &str) {
-    let log = site.run(node, "dmesg; cat /var/log/audit/audit.log 2>/dev/null || true");
+    // The kernel's own buffer holds only minutes.
+    let logs = "journalctl --dmesg --no-pager; cat /var/log/audit/audit.log 2>/dev/null || true";
+    let log = site.run(node, logs);
     let mut denials = Vec::from_iter(log.lines().filter(|line| line.contains("avc:  denied")));
     assert!(!denials.is_empty(), "{node} logs no denials");
 
