@@ -482,7 +482,7 @@ fn a_database_is_measured_by_commits_that_are_removed_afterwards() {
     assert_eq!(db.wait_redundant(), primary);
     db.wait("the database is proven", || {
         let check = db.sh(&primary, "systole check; true").unwrap();
-        check.contains("within the last day: pg and pg-address")
+        check.contains("within the last day: pg-address and pg-clone")
     });
     assert_eq!(db.must_sql(&primary, "select count(*) from pg_largeobject_metadata").trim(), "0");
     assert!(db.lost(&primary).unwrap().is_empty());

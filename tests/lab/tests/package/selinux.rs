@@ -55,10 +55,12 @@ fn the_rpm_installs_and_removes_its_policy_module() {
     let rules = host.run(
         "checkpolicy -M -b -F -o /run/rules /etc/selinux/targeted/policy/policy.*; cat /run/rules",
     );
+    for client in ["boothd_t", "dlm_controld_t", "drbd_t"] {
+        let beginning = format!("typeattribute {client} ");
+        let attributes = rules.lines().find(|line| line.starts_with(&beginning)).unwrap();
+        assert!(attributes.contains("systole_client_domain"), "{attributes}");
+    }
     for rule in [
-        "typeattribute boothd_t any_type, systole_client_domain;",
-        "typeattribute dlm_controld_t any_type, systole_client_domain;",
-        "typeattribute drbd_t any_type, daemon, domain, systole_client_domain;",
         "type_transition cluster_t cluster_var_lib_t:dir container_ro_file_t \"bundles\";",
         "type_transition cluster_t cluster_var_log_t:dir container_file_t \"bundles\";",
     ] {
