@@ -1,7 +1,7 @@
 //! The standby must answer as the active node does.
 
 use serde_json::Value;
-use tests_lab::{Cluster, Lab};
+use tests_lab::{Cluster, Lab, UNPACKED};
 
 use super::{DRILL_LIMIT, drill, page, report, start_on, steps};
 
@@ -106,13 +106,21 @@ fn a_standby_that_answers_worse_on_any_port_fails() {
 #[test]
 #[ignore = "needs root and packages"]
 fn another_host_key_fails() {
-    let cluster = start_on(Lab::cluster("drill-sshd", 2));
+    // The server is only unpacked, so this machine lacks its user.
+    let mut users = std::fs::read_to_string("/etc/passwd").unwrap();
+    users += "sshd:x:64022:65534::/run/sshd:/usr/sbin/nologin\n";
+    let directory = tempfile::tempdir().unwrap();
+    let passwd = directory.path().join("passwd");
+    std::fs::write(&passwd, users).unwrap();
+
+    let cluster = start_on(Lab::cluster("drill-sshd", 2).file("/etc/passwd", &passwd));
     for node in ["node1", "node2"] {
         cluster
             .sh(node, "mkdir -p /run/sshd; ssh-keygen -q -t ed25519 -N '' -f /srv/host-key")
             .unwrap();
     }
-    add_server(&cluster, "/usr/sbin/sshd -D -p 2222 -h /srv/host-key", 2222, 20);
+    let sshd = format!("{UNPACKED}/openssh-server/usr/sbin/sshd -f /dev/null");
+    add_server(&cluster, &format!("{sshd} -D -p 2222 -h /srv/host-key"), 2222, 20);
     assert_fails(&cluster, "", "another SSH host key");
 
     let key = cluster.sh("node1", "cat /srv/host-key").unwrap();
