@@ -13,6 +13,8 @@ const LISTENERS_MAX: usize = 512;
 const DESCRIPTORS_MAX: usize = 256;
 /// systemd also has the sockets of the services that it activates.
 const INIT: i32 = 1;
+/// A worker, its master, a few wrapper scripts and the keeper.
+const ANCESTORS_MAX: usize = 8;
 
 /// A socket of the kernel itself, as for NFS, has no program.
 pub fn all() -> Vec<Listener> {
@@ -71,22 +73,37 @@ fn owned_by(pid: i32, socket: (SocketAddr, bool)) -> Listener {
     let groups = read("cgroup");
     let unit =
         groups.lines().flat_map(|line| line.split('/')).rfind(|name| name.ends_with(".service"));
-    let resource = Process::read(pid).and_then(|process| process.variable("OCF_RESOURCE_INSTANCE"));
     let program = std::fs::read_link(format!("/proc/{pid}/exe")).unwrap_or_default();
 
     Listener {
         program: read("comm").trim().to_owned(),
         unit: unit.map(str::to_owned),
-        resource: resource.and_then(|bytes| String::from_utf8(bytes).ok()),
+        resource: resource_of(pid),
         pid: Some(pid),
         is_replaced: program.to_string_lossy().ends_with(" (deleted)"),
         ..unowned(socket)
     }
 }
 
+/// A server that shows a title, such as sshd, overwrites its environment, so the processes that have started it are asked
+/// too. The search ends with the parent of the session's leader: what a user starts in a login is not the server's.
+fn resource_of(pid: i32) -> Option<String> {
+    let process = Process::read(pid)?;
+    let parent_within_session = |child: &Process| {
+        (child.session == process.session && child.parent > INIT)
+            .then(|| Process::read(child.parent))?
+    };
+
+    let mut line = std::iter::successors(Some(process), parent_within_session).take(ANCESTORS_MAX);
+    let name = line.find_map(|process| process.variable("OCF_RESOURCE_INSTANCE"))?;
+    String::from_utf8(name).ok()
+}
+
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead, BufReader};
     use std::net::TcpListener;
+    use std::process::{Command, Stdio};
 
     use super::*;
 
@@ -95,5 +112,23 @@ mod tests {
         let server = TcpListener::bind("127.0.0.1:0").unwrap();
         let own = all().into_iter().find(|one| one.address == server.local_addr().unwrap());
         assert_eq!(own.unwrap().pid, Some(std::process::id().cast_signed()));
+    }
+
+    #[test]
+    fn a_process_without_the_environment_of_its_agent_belongs_to_the_resource() {
+        let resource_under = |wrapper: &str| {
+            let script = format!("env -i {wrapper} sh -c 'echo $$; read line'; true");
+            let mut agent = Command::new("sh");
+            agent.args(["-c", &script]).env("OCF_RESOURCE_INSTANCE", "login");
+            let mut agent = agent.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+
+            let pid = BufReader::new(agent.stdout.take().unwrap()).lines().next().unwrap().unwrap();
+            let resource = resource_of(pid.parse().unwrap());
+            agent.wait().unwrap();
+            resource
+        };
+        assert_eq!(resource_under("").as_deref(), Some("login"));
+        assert_eq!(resource_under("setsid --wait").as_deref(), Some("login"));
+        assert_eq!(resource_under("setsid --fork --wait"), None, "a login below the server");
     }
 }
