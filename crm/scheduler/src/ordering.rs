@@ -2,6 +2,7 @@
 
 mod blocked;
 mod capacity;
+mod crowded;
 mod dependencies;
 mod futile;
 mod inputs;
@@ -32,6 +33,8 @@ pub(crate) struct Ordered {
     depth: u32,
     /// By the action of a clone.
     part_flags: FxHashMap<ActionIx, PartFlags>,
+    /// For an action with many predecessors: the value of `Status::changes` when each relation was last applied.
+    applied_at: FxHashMap<ActionIx, Vec<Option<u64>>>,
     /// The mandatory orders between stops and demotions of different resources.
     pub(crate) down_orders: Vec<(Task, Task)>,
     pub(crate) dependencies: Dependencies,
@@ -73,6 +76,7 @@ impl Ordered {
             scheduled,
             depth: 0,
             part_flags,
+            applied_at: FxHashMap::default(),
             down_orders,
             dependencies,
             shortfalls: Vec::new(),

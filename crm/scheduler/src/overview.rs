@@ -6,9 +6,11 @@
 
 use std::sync::Arc;
 
-use cib_model::{HistoryOp, Model, ResourceDef, Role, Str, Time, eq_ci, parse_score_with};
+use cib_model::{
+    HistoryOp, Model, ResourceDef, ResourceKind, Role, Str, Time, eq_ci, parse_score_with,
+};
 
-use crate::base::{NodeIx, Replica, RscFlags, RscIx};
+use crate::base::{NodeIx, Probe, Replica, RscFlags, RscIx};
 use crate::constraints::Constrained;
 use crate::status::{PlanFlags, Problem, Status, Where};
 
@@ -224,6 +226,7 @@ pub struct LocationView {
     pub nodes: Vec<(usize, i32)>,
     /// The role to which the constraint applies; unknown means all roles.
     pub role: Role,
+    probe: Probe,
 }
 
 /// A colocation constraint.
@@ -263,6 +266,25 @@ impl Overview {
         &entries[entry].ops
     }
 
+    /// The nodes on which `resource-discovery=never` certainly keeps a resource from being probed.
+    pub fn never_probed_on(&self, rsc: usize) -> Vec<usize> {
+        let lineage = std::iter::successors(Some(rsc), |part| self.resources[*part].parent);
+        let mut nodes = Vec::new();
+
+        for rsc in lineage.map(|part| &self.resources[part]) {
+            for location in rsc.locations.iter().map(|at| &self.locations[*at]) {
+                // `exclusive` outranks `never`, and a bundle's constraint does not reach all of its parts.
+                if location.probe == Probe::Exclusive || rsc.def.kind == ResourceKind::Bundle {
+                    return Vec::new();
+                }
+                if location.probe == Probe::Never && location.role == Role::Unknown {
+                    nodes.extend(location.nodes.iter().map(|(node, _)| *node));
+                }
+            }
+        }
+        nodes
+    }
+
     /// Fills in the fields that [`view`] leaves empty.
     fn add_constraints(&mut self, constrained: &Constrained) {
         let position = |node: NodeIx| position_of(node, &constrained.node_order);
@@ -285,6 +307,7 @@ impl Overview {
             id: l.id.clone(),
             nodes: l.nodes.iter().filter_map(|(n, score)| Some((position(*n)?, *score))).collect(),
             role: l.role,
+            probe: l.probe,
         });
         let colocations = constrained.colocs.iter().map(|c| ColocationView {
             id: c.id.clone(),

@@ -151,8 +151,10 @@ pub(crate) struct Status {
     /// A compact copy of each action's name and interval. Unlike the actions, it fits into the CPU cache, and
     /// lets searches reject most actions quickly.
     action_keys: Vec<(Sym, u32)>,
-    /// Incremented whenever an action is added or may have changed.
-    pub(crate) action_changes: u64,
+    /// Incremented whenever an action is added, and whenever an action or a resource may have changed.
+    pub(crate) changes: u64,
+    /// The value of `changes` after the latest change of an action that has no resource.
+    pub(crate) unowned_changed_at: u64,
     singletons: FxHashMap<Sym, ActionIx>,
     /// An index of the recorded operations. It is created on first use, because few plans need it.
     by_history: OnceLock<HistoryIndex>,
@@ -191,7 +193,8 @@ impl Status {
             by_history_id: FxHashMap::default(),
             actions: ReadOnly(Vec::new()),
             action_keys: Vec::new(),
-            action_changes: 0,
+            changes: 0,
+            unowned_changed_at: 0,
             singletons: FxHashMap::default(),
             by_history: OnceLock::new(),
             expired_ops: FxHashSet::default(),
@@ -285,6 +288,7 @@ impl Index<RscIx> for Status {
 
 impl IndexMut<RscIx> for Status {
     fn index_mut(&mut self, ix: RscIx) -> &mut Rsc {
+        self.note_change(Some(ix));
         &mut self.rscs[ix.0 as usize]
     }
 }
@@ -298,7 +302,20 @@ impl Index<ActionIx> for Status {
 
 impl IndexMut<ActionIx> for Status {
     fn index_mut(&mut self, ix: ActionIx) -> &mut Action {
-        self.action_changes += 1;
+        self.note_change(self[ix].rsc);
         &mut self.actions.edit()[ix.0 as usize]
+    }
+}
+
+impl Status {
+    /// Dates a change of this resource, or of one of its actions.
+    fn note_change(&mut self, rsc: Option<RscIx>) {
+        self.changes += 1;
+        let Some(rsc) = rsc else {
+            self.unowned_changed_at = self.changes;
+            return;
+        };
+        let top = self.top_of(rsc, true);
+        self.rscs[top.0 as usize].changed_at = self.changes;
     }
 }

@@ -22,6 +22,10 @@ pub(super) fn mark_unknown(
             known_on.entry(&view.resources[entry.rsc].shown_id).or_default().insert(node.node);
         }
     }
+    for (at, rsc) in view.resources.iter().enumerate().filter(|(_, rsc)| !rsc.partly_active) {
+        known_on.entry(&rsc.shown_id).or_default().extend(view.never_probed_on(at));
+    }
+
     let nodes = view.nodes.iter().enumerate();
     let probing = nodes.filter(|(_, node)| node.online && node.sort != NodeSort::Guest);
     let probing: BTreeSet<usize> = probing.map(|(at, _)| at).collect();

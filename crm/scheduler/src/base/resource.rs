@@ -128,6 +128,8 @@ pub(crate) struct Rsc {
     pub(crate) number: i64,
     pub(crate) variant: Variant,
     pub(crate) def: Arc<ResourceDef>,
+    /// In an outermost resource: the value of `Status::changes` after the latest change of a part or an action.
+    pub(crate) changed_at: u64,
     /// The id that an anonymous instance has in a node's history.
     pub(crate) history_id: Option<Str>,
     pub(crate) parent: Option<RscIx>,
@@ -194,6 +196,7 @@ impl Rsc {
             id,
             variant: def.kind,
             def,
+            changed_at: 0,
             history_id: None,
             parent,
             children: Vec::new(),

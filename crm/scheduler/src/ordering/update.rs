@@ -108,6 +108,9 @@ impl Ordered {
             self[then].clear(ActionFlags::RUNNABLE);
         }
         for i in (0..self[then].before.len()).rev() {
+            if !counts && !self.is_relation_due(then, i) {
+                continue;
+            }
             changed.first = false;
             let Some(first) = self.apply_relation(then, i, &mut changed) else { continue };
             if changed.first {

@@ -27,7 +27,7 @@ impl Changed {
 /// Cache of a clone action's flags as derived from its instances; valid until any action changes. A clone is
 /// related to each instance, and recomputing the flags for each relation would scan all instances.
 pub(super) struct PartFlags {
-    /// The value of `Status::action_changes` when the flags were computed.
+    /// The value of `Status::changes` when the flags were computed.
     as_of: u64,
     all: ActionFlags,
     /// The per-node flags.
@@ -65,14 +65,14 @@ impl Ordered {
                         && !member_flags.contains(ActionFlags::OPTIONAL)
                     {
                         flags -= ActionFlags::OPTIONAL;
-                        self[action].clear(ActionFlags::OPTIONAL);
+                        self.withdraw(action, ActionFlags::OPTIONAL);
                     }
                     if wanted != own
                         && flags.contains(ActionFlags::RUNNABLE)
                         && !member_flags.contains(ActionFlags::RUNNABLE)
                     {
                         flags -= ActionFlags::RUNNABLE;
-                        self[action].clear(ActionFlags::RUNNABLE);
+                        self.withdraw(action, ActionFlags::RUNNABLE);
                     }
                 }
                 None if !matches!(wanted, task::STOP | task::DEMOTE) => {
@@ -110,7 +110,7 @@ impl Ordered {
     fn clone_flags(&mut self, action: ActionIx, clone: RscIx, node: Option<NodeIx>) -> ActionFlags {
         let known = self.part_flags.remove(&action);
         let parts = known
-            .filter(|parts| parts.as_of == self.action_changes)
+            .filter(|parts| parts.as_of == self.changes)
             .unwrap_or_else(|| self.flags_of_parts(action, clone));
         let flags = node.map_or(parts.all, |node| parts.on[node.at()]);
         self.part_flags.insert(action, parts);
@@ -118,11 +118,15 @@ impl Ordered {
         if node.is_none() {
             lost |= ActionFlags::RUNNABLE;
         }
-        lost -= flags;
-        if self[action].any(lost) {
-            self[action].clear(lost);
-        }
+        self.withdraw(action, lost - flags);
         flags
+    }
+
+    /// Clearing a flag that is not set would count as a change.
+    fn withdraw(&mut self, action: ActionIx, flags: ActionFlags) {
+        if self[action].any(flags) {
+            self[action].clear(flags);
+        }
     }
 
     fn flags_of_parts(&self, action: ActionIx, clone: RscIx) -> PartFlags {
@@ -149,7 +153,7 @@ impl Ordered {
                 }
             }
         }
-        PartFlags { as_of: self.action_changes, all, on }
+        PartFlags { as_of: self.changes, all, on }
     }
 
     fn collective_flags(
@@ -170,14 +174,14 @@ impl Ordered {
                 && !instance_flags.contains(ActionFlags::OPTIONAL)
             {
                 flags -= ActionFlags::OPTIONAL;
-                self[action].clear(ActionFlags::OPTIONAL);
+                self.withdraw(action, ActionFlags::OPTIONAL);
             }
             any_runnable |= instance_flags.contains(ActionFlags::RUNNABLE);
         }
         if !any_runnable {
             flags -= ActionFlags::RUNNABLE;
             if node.is_none() {
-                self[action].clear(ActionFlags::RUNNABLE);
+                self.withdraw(action, ActionFlags::RUNNABLE);
             }
         }
         flags

@@ -139,7 +139,7 @@ impl Status {
             needs = self.action_requires(rsc, task);
         }
         let ix = ActionIx(self.actions.len() as u32);
-        self.action_changes += 1;
+        self.note_change(rsc);
         self.action_keys.push((name, interval));
         self.actions.edit().push(Action {
             rsc,
