@@ -20,7 +20,7 @@ use tracing::{info, warn};
 use crate::ipc::reply;
 use crate::storage::directory::Owner;
 use crate::storage::history::{self, Record};
-use crate::storage::scheduler_inputs::{self, New, Numbers, Series};
+use crate::storage::scheduler_inputs::{self, New, Numbers, Packer, Series};
 
 /// Maximum number of queued history entries and inputs.
 const WAITING_MAX: usize = 1024;
@@ -159,6 +159,7 @@ struct Writer {
 impl Writer {
     fn run(mut self, queue: &Receiver<Job>) {
         let owner = Owner::look_up();
+        let mut packer = Packer::default();
         while let Ok(job) = queue.recv() {
             match job {
                 Job::Fact { at_ms, fact } => {
@@ -168,7 +169,8 @@ impl Writer {
                     }
                 }
                 Job::Input(Offered { new, cib, now }) => {
-                    let result = scheduler_inputs::write(&new, &cib, now.seconds, &owner);
+                    let result =
+                        scheduler_inputs::write(&new, &cib, now.seconds, &owner, &mut packer);
                     log_change(&mut self.inputs_fail, result, "cannot save scheduler inputs");
                     self.waiting.fetch_sub(1, Ordering::Relaxed);
                 }

@@ -5,16 +5,17 @@
 //!
 //! The files contain the complete CIB, so only root and the cluster user may read them.
 
+mod packer;
+
 use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use bzip2::Compression;
-use bzip2::write::BzEncoder;
 use cib_store::Version;
 use cib_xml::{Doc, Style};
 
+pub(crate) use self::packer::Packer;
 use crate::storage::directory::{Directory, Owner};
 
 /// The series that an input belongs to, depending on its plan.
@@ -121,7 +122,13 @@ fn last_file(dir: &Path, series: Series) -> PathBuf {
 }
 
 /// Writes an input as it was at `now_s` seconds since the epoch.
-pub(crate) fn write(new: &New, cib: &Doc, now_s: i64, owner: &Owner) -> io::Result<()> {
+pub(crate) fn write(
+    new: &New,
+    cib: &Doc,
+    now_s: i64,
+    owner: &Owner,
+    packer: &mut Packer,
+) -> io::Result<()> {
     let dir = new.path.parent().unwrap_or(Path::new("/"));
     let is_new = !dir.is_dir();
     if is_new {
@@ -138,10 +145,9 @@ pub(crate) fn write(new: &New, cib: &Doc, now_s: i64, owner: &Owner) -> io::Resu
     let name = file_name(&new.path);
     let part = format!("{name}.part");
     let xml = doc.root().to_xml(Style::Pretty);
-    // Larger blocks save a sixth of the space, but take half as long again.
-    let mut packed = BzEncoder::new(directory.create(&part)?, Compression::fast());
-    packed.write_all(xml.as_bytes())?;
-    owner.give(&packed.finish()?)?;
+    let mut file = directory.create(&part)?;
+    file.write_all(&packer.pack(&xml)?)?;
+    owner.give(&file)?;
     directory.rename(&part, &name)?;
     let mut last = directory.create(&file_name(&new.last.0))?;
     last.write_all(new.last.1.to_string().as_bytes())?;
@@ -174,7 +180,7 @@ mod tests {
         let mut numbers = Numbers::read(&dir);
         let (path, new) = numbers.file(version(1), Series::Warn, -1).unwrap();
         let cib = Doc::parse("<cib epoch=\"1\"/>").unwrap();
-        write(&new.unwrap(), &cib, 42, &Owner::default()).unwrap();
+        write(&new.unwrap(), &cib, 42, &Owner::default(), &mut Packer::default()).unwrap();
         assert_eq!(name(&path), "pe-warn-0.bz2");
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         let mut text = String::new();
@@ -198,7 +204,7 @@ mod tests {
         }
         let (_, new) = Numbers::read(&directory).file(version(1), Series::Warn, -1).unwrap();
         let cib = Doc::parse("<cib epoch=\"1\"/>").unwrap();
-        write(&new.unwrap(), &cib, 42, &Owner::default()).unwrap();
+        write(&new.unwrap(), &cib, 42, &Owner::default(), &mut Packer::default()).unwrap();
         assert_eq!(fs::read_to_string(&victim).unwrap(), "untouched");
         assert_eq!(fs::read_to_string(directory.join("pe-warn.last")).unwrap(), "1");
     }
