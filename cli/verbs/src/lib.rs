@@ -58,6 +58,7 @@ mod demo;
 mod doctor;
 mod drill;
 mod editor;
+mod everyday;
 mod examples;
 mod explain;
 mod fence_drill;
@@ -218,14 +219,20 @@ pub enum BinaryCommand {
     arg_required_else_help = true
 )]
 struct Cli {
+    #[command(flatten)]
+    global: Global,
+    #[command(subcommand)]
+    noun: Noun,
+}
+
+#[derive(Clone, Copy, clap::Args)]
+struct Global {
     /// Print results as JSON
     #[arg(long, global = true)]
     json: bool,
     /// Accept unknown names, missing agents and invalid values, and ignore holds and disruption-min-running
     #[arg(long, global = true)]
     force: bool,
-    #[command(subcommand)]
-    noun: Noun,
 }
 
 #[derive(Subcommand)]
@@ -433,6 +440,10 @@ pub fn run(
     // Errors of the parser must be JSON too, so look for the flag before parsing.
     let wants_json = args.iter().skip(1).take_while(|a| *a != "--").any(|a| a == "--json");
 
+    if let Some((options, cli)) = everyday::parse(&args) {
+        return dispatch(cli, options, tools);
+    }
+
     let grammar = command().version(build);
     let args = match phrases::translated(args, &grammar) {
         Ok(args) => args,
@@ -456,7 +467,7 @@ pub fn run(
         }
     };
 
-    if cli.json && cli.noun.has_no_json_output() {
+    if cli.global.json && cli.noun.has_no_json_output() {
         let reason = "this command has no JSON output: omit --json";
         return Ok(fail(reason, crm_api::exit::USAGE, true));
     }
@@ -474,16 +485,16 @@ fn dispatch(cli: Cli, options: Options, tools: &ToolTables) -> Result<i32, Binar
 
     let result = match cli.noun {
         Noun::Daemon(args) => return Err(BinaryCommand::Daemon(args)),
-        Noun::Witness(args) if args.join => cluster::witness::join(cli.json).map(|()| 0),
+        Noun::Witness(args) if args.join => cluster::witness::join(cli.global.json).map(|()| 0),
         Noun::Witness(args) => return Err(BinaryCommand::Witness(args)),
         Noun::Remote(args) => return Err(BinaryCommand::Remote(args)),
-        Noun::Keygen { out } => return Err(BinaryCommand::Keygen(out, cli.json)),
-        Noun::Doctor(args) => return Err(BinaryCommand::Doctor(args, cli.json)),
+        Noun::Keygen { out } => return Err(BinaryCommand::Keygen(out, cli.global.json)),
+        Noun::Doctor(args) => return Err(BinaryCommand::Doctor(args, cli.global.json)),
         Noun::Check(mut args) => {
             args.options = options;
             return Err(BinaryCommand::Check(args));
         }
-        Noun::Takeover(args) => return Err(BinaryCommand::Takeover(args, cli.json)),
+        Noun::Takeover(args) => return Err(BinaryCommand::Takeover(args, cli.global.json)),
         Noun::Demo(args) => demo::run(&args, tools.names).map(|()| 0),
         Noun::Completion { shell, program } => {
             manual::completion(command(), tools, &program, shell).map(|()| 0)
@@ -501,11 +512,11 @@ fn dispatch(cli: Cli, options: Options, tools: &ToolTables) -> Result<i32, Binar
             }
             Ok(0)
         }
-        Noun::SupportBundle(args) => report::run(&args, cli.json).map(|()| 0),
+        Noun::SupportBundle(args) => report::run(&args, cli.global.json).map(|()| 0),
         Noun::Web(args) => web::run(args),
         Noun::Sbd(args) => match args.watches() {
             Some((disks, node)) => return Err(BinaryCommand::WatchDisks(disks, node)),
-            None => sbd::run(args, cli.json, cli.force).map(|()| 0),
+            None => sbd::run(args, cli.global.json, cli.global.force).map(|()| 0),
         },
         Noun::Node(node::Verb::Reboot(args)) => reboot::run(&args, &options),
         Noun::Node(node::Verb::Abandon(args)) => {
@@ -518,25 +529,27 @@ fn dispatch(cli: Cli, options: Options, tools: &ToolTables) -> Result<i32, Binar
                 .and_then(|mut s| verify::run(&mut s, &args))
         }
         Noun::Cluster(verb) => {
-            offline_or_connected(verb.run_offline(cli.json).map_err(Noun::Cluster))
+            offline_or_connected(verb.run_offline(cli.global.json).map_err(Noun::Cluster))
         }
         Noun::Resource(verb) => {
-            offline_or_connected(verb.run_offline(cli.json).map_err(Noun::Resource))
+            offline_or_connected(verb.run_offline(cli.global.json).map_err(Noun::Resource))
         }
         Noun::Property(property::Verb::Describe { name }) => {
-            settings::describe(name.as_deref(), tools, cli.json).map(|()| 0)
+            settings::describe(name.as_deref(), tools, cli.global.json).map(|()| 0)
         }
         Noun::Cib(cib::Verb::Schemas { .. }) if options.dry_run => {
             Err(admin_ops::ErrorKind::Usage.error(session::NO_PREVIEW))
         }
         Noun::Cib(cib::Verb::Schemas { directory }) => cib::schemas(&directory, tools).map(|()| 0),
-        Noun::Cib(verb) => offline_or_connected(verb.run_offline(cli.json).map_err(Noun::Cib)),
-        Noun::Quorum(verb) => {
-            offline_or_connected(verb.run_offline(cli.json).map_err(Noun::Quorum))
+        Noun::Cib(verb) => {
+            offline_or_connected(verb.run_offline(cli.global.json).map_err(Noun::Cib))
         }
-        Noun::History(args) => history::run(args, cli.json, cli.force),
+        Noun::Quorum(verb) => {
+            offline_or_connected(verb.run_offline(cli.global.json).map_err(Noun::Quorum))
+        }
+        Noun::History(args) => history::run(args, cli.global.json, cli.global.force),
         Noun::Health => Ok(health::run(&options)),
-        Noun::Compare(args) => compare::run(&args, cli.json),
+        Noun::Compare(args) => compare::run(&args, cli.global.json),
         Noun::Stonith(stonith::Verb::Audit(args)) => {
             open().and_then(|mut s| audit::run(&mut s, &args))
         }
@@ -544,7 +557,7 @@ fn dispatch(cli: Cli, options: Options, tools: &ToolTables) -> Result<i32, Binar
             open().and_then(|mut s| fence_drill::run(&mut s, &args))
         }
         Noun::Stonith(verb) => {
-            offline_or_connected(verb.run_offline(cli.json).map_err(Noun::Stonith))
+            offline_or_connected(verb.run_offline(cli.global.json).map_err(Noun::Stonith))
         }
         Noun::App(verb) => open().and_then(|mut s| app::run(&mut s, verb)),
         Noun::Database(verb) => open().and_then(|mut s| database::run(&mut s, verb)),
@@ -553,11 +566,13 @@ fn dispatch(cli: Cli, options: Options, tools: &ToolTables) -> Result<i32, Binar
         Noun::Verify(args) => open().and_then(|mut s| verify::run(&mut s, &args)),
         Noun::Edit(asking) => open().and_then(|mut s| config::edit(&mut s, &asking)),
         Noun::Apply(args) => open().and_then(|mut s| apply::run(&mut s, &args)),
-        Noun::Import(args) if !args.needs_cluster() => import::print(&args, cli.json).map(|()| 0),
+        Noun::Import(args) if !args.needs_cluster() => {
+            import::print(&args, cli.global.json).map(|()| 0)
+        }
         Noun::Import(args) => open().and_then(|mut s| import::run(&mut s, &args)),
         noun => run_connected(noun, &options),
     };
-    Ok(exit_status(result, cli.json))
+    Ok(exit_status(result, cli.global.json))
 }
 
 /// Reports a command's error, if any, and returns its exit status.

@@ -67,10 +67,12 @@ pub(crate) fn added(command: Command) -> Command {
         .require_equals(true)
         .default_missing_value(DEFAULT_WAIT)
         .help("Wait until the cluster has applied the change");
-    NOUNS.iter().fold(command, |command, (noun, changes)| {
+    command.mut_subcommands(|noun| {
+        let Some((_, changes)) = NOUNS.iter().find(|(name, _)| *name == noun.get_name()) else {
+            return noun;
+        };
         let more = [&dry_run, &wait].into_iter().filter(|_| *changes);
-        let args: Vec<Arg> = [&file].into_iter().chain(more).cloned().collect();
-        command.mut_subcommand(noun, |noun| noun.args(args.into_iter().map(|arg| arg.global(true))))
+        noun.args([&file].into_iter().chain(more).map(|arg| arg.clone().global(true)))
     })
 }
 
