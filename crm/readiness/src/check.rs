@@ -1,5 +1,6 @@
 //! Checks and their verdicts.
 
+use std::collections::BTreeSet;
 use std::hash::Hasher;
 use std::net::IpAddr;
 
@@ -44,6 +45,10 @@ pub enum Requirement {
     Address(IpAddr),
     /// A server's own test of its configuration succeeds. The first of the programs that exists runs it.
     SyntaxTest { programs: Vec<String>, arguments: Vec<String> },
+    /// Compose runs no container of these applications. This and the next one keep no resource off the node.
+    NoCompose { runtime: String, applications: BTreeSet<String> },
+    /// These networks have only the containers of bundles, and those with the names in `own`.
+    NoOutsider { runtime: String, networks: BTreeSet<String>, own: BTreeSet<String> },
 }
 
 /// A test of one requirement. Resources with the same requirement share a check.
@@ -123,6 +128,15 @@ impl Check {
             Requirement::SyntaxTest { programs, arguments } => {
                 add(&["syntax-test", &programs.join("\n"), &arguments.join("\n")]);
             }
+            Requirement::NoCompose { runtime, applications } => {
+                add(&["no-compose", runtime]);
+                applications.iter().for_each(|name| add(&[name]));
+            }
+            Requirement::NoOutsider { runtime, networks, own } => {
+                add(&["no-outsider", runtime]);
+                networks.iter().for_each(|name| add(&["network", name]));
+                own.iter().for_each(|name| add(&[name]));
+            }
         }
         CheckId(fingerprint.finish())
     }
@@ -131,7 +145,10 @@ impl Check {
 impl Requirement {
     /// These are cheap, and break by themselves, so they are checked more often.
     pub fn is_of_engine(&self) -> bool {
-        matches!(self, Requirement::Engine(_) | Requirement::EngineStore(_))
+        matches!(
+            self,
+            Requirement::Engine(_) | Requirement::EngineStore(_) | Requirement::NoCompose { .. }
+        )
     }
 
     /// The requirement itself, whether or not it concerns a remote node.

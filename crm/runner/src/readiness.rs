@@ -76,6 +76,12 @@ impl HostChecks {
                 engines::has_image(&runtime, &image, may_pull, kill).await
             }
             Requirement::Engine(runtime) => engines::answers(&runtime, kill).await,
+            Requirement::NoCompose { runtime, applications } => {
+                engines::lacks_compose(&runtime, &applications, kill).await
+            }
+            Requirement::NoOutsider { runtime, networks, own } => {
+                engines::lacks_outsiders(&runtime, &networks, &own, kill).await
+            }
             Requirement::EngineStore(runtime) => self.stores.has_room(&runtime, kill).await,
             Requirement::Valid { agent, resource, params } => {
                 self.validate(Operation { params, ..query(agent, resource, "validate-all") }, kill)

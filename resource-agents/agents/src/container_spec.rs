@@ -167,6 +167,9 @@ pub struct Payload {
     /// The same for the command of its health check.
     #[serde(skip_serializing_if = "is_default")]
     pub health_command: Vec<String>,
+    /// The labels and options of its log driver that contain a secret, as options of `run`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub options: Vec<String>,
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

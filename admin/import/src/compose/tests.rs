@@ -623,6 +623,25 @@ fn a_command_with_a_password_is_stored_with_the_environment() {
 }
 
 #[test]
+fn a_label_or_logging_option_with_a_password_is_stored_with_the_environment() {
+    let shop = deployed(
+        "services:
+  web:
+    image: x
+    labels:
+      traefik.enable: 'true'
+      traefik.http.middlewares.a.basicauth.users: 'ann:$$apr1$$salt$$hunter22'
+      backup.target: 'postgres://ann:hunter23@db/shop'
+    logging: {driver: splunk, options: {splunk-token: hunter24, tag: web}}",
+    );
+
+    assert!(!shop.xml().contains("hunter2") && !shop.source.file.to_string().contains("hunter2"));
+    assert_eq!(shop.payload("web").options.len(), 3);
+    let open = ["--label=traefik.enable=true", "--log-driver=splunk", "--log-opt=tag=web"];
+    assert_eq!(shop.words("web", "options"), open);
+}
+
+#[test]
 fn logs_mask_long_keys_and_salts() {
     let shop = deployed(
         "services: {web: {image: x, environment: {APP_KEY: Zq7vKm2xRt, AUTH_SALT: p3pp3rc0rn, SORT_KEY: name}}}",

@@ -149,7 +149,11 @@ fn silent_devices(input: &Input<'_>) -> Vec<Problem> {
 
 /// Only running nodes check whether they could take over.
 fn failover(input: &Input<'_>) -> Vec<Problem> {
-    if input.cluster.is_live { risks::problems(input.forecast, input.known) } else { Vec::new() }
+    if !input.cluster.is_live {
+        return Vec::new();
+    }
+    let outsiders = crm_health::failover::risks_of_outsiders(input.cluster);
+    [risks::problems(input.forecast, input.known), outsiders].concat()
 }
 
 /// What a change of the primary of a replicated service would lose.

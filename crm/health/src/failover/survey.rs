@@ -89,7 +89,7 @@ type Step<'a> = (Check, Option<&'a str>);
 /// A cluster's services with the results of their checks. Services and nodes are given by their indices.
 pub struct Survey<'a> {
     pub(crate) view: &'a Overview,
-    results: &'a Results,
+    pub(super) results: &'a Results,
     pub(crate) services: Vec<Service<'a>>,
     pub(crate) prerequisites: Prerequisites,
     /// See [`Prerequisites::on_same_node`].
@@ -182,11 +182,11 @@ impl<'a> Survey<'a> {
         };
         let steps = self.surveyed().filter(is_wanted).flat_map(|at| self.steps(at, node).0);
         let engines = self.engines_on(node).into_iter().flat_map(checks_of_engine);
-        engines.chain(steps.map(|(check, _)| check)).collect()
+        engines.chain(steps.map(|(check, _)| check)).chain(self.outsider_checks(node)).collect()
     }
 
     /// The runtimes of the containers that run on a node, or may have to.
-    fn engines_on(&self, node: usize) -> BTreeSet<String> {
+    pub(super) fn engines_on(&self, node: usize) -> BTreeSet<String> {
         let mut runtimes = BTreeSet::new();
         for at in self.watched() {
             let primitive = &self.view.resources[self.services[at].placed[0]];
@@ -228,9 +228,10 @@ impl<'a> Survey<'a> {
             self.results.get(name(*node)).is_some_and(|own| {
                 self.checks(*node).into_iter().any(|check| {
                     let id = check.id();
-                    // Fallback for 0.6.0: it does not check the engine of a remote node.
-                    let is_missing =
-                        !own.verdicts.contains_key(&id) && !check.requirement.is_of_engine();
+                    // Fallback for 0.6.0: it does not check the engine of a remote node, nor for outsiders.
+                    let is_new = check.requirement.is_of_engine()
+                        || matches!(check.requirement, Requirement::NoOutsider { .. });
+                    let is_missing = !own.verdicts.contains_key(&id) && !is_new;
                     is_missing || own.stale.contains(&id)
                 })
             })
@@ -636,7 +637,9 @@ fn remedy(requirement: &Requirement, service: &str) -> String {
         Requirement::Image { image, .. } => {
             format!("provide the container runtime and {image} there")
         }
-        Requirement::Unit { .. } => "repair that there".to_owned(),
+        Requirement::Unit { .. }
+        | Requirement::NoCompose { .. }
+        | Requirement::NoOutsider { .. } => "repair that there".to_owned(),
         Requirement::Address(_) => {
             "publish the port on all addresses, or on a virtual one".to_owned()
         }

@@ -1,11 +1,11 @@
-//! Tests a container engine: whether it answers, has an image, and has room.
+//! Tests a container engine: whether it answers, has an image, has room, and runs what it should not.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use cib_model::container::Engine;
+use cib_model::container::{Engine, bundle_of};
 use crm_readiness::Verdict;
 use tokio::process::Command;
 use tokio::sync::oneshot;
@@ -19,6 +19,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 const FREE_PERCENT_MIN: u64 = 10;
 /// A large disk has enough room with this much, whatever its share.
 const FREE_BYTES_ENOUGH: u64 = 10 << 30;
+
+const PROJECT_LABEL: &str = "com.docker.compose.project";
 
 /// A call of an engine that has failed.
 struct Failed {
@@ -97,6 +99,67 @@ pub(super) async fn answers(runtime: &str, kill: oneshot::Receiver<()>) -> Verdi
             last_line(&error.message)
         )),
     }
+}
+
+pub(super) async fn lacks_compose(
+    runtime: &str,
+    applications: &BTreeSet<String>,
+    kill: oneshot::Receiver<()>,
+) -> Verdict {
+    let is_meant =
+        |_: &str, labels: &str| project_in(labels).is_some_and(|name| applications.contains(name));
+    lacks_containers(runtime, &[format!("--filter=label={PROJECT_LABEL}")], is_meant, kill).await
+}
+
+pub(super) async fn lacks_outsiders(
+    runtime: &str,
+    networks: &BTreeSet<String>,
+    own: &BTreeSet<String>,
+    kill: oneshot::Receiver<()>,
+) -> Verdict {
+    let filters = Vec::from_iter(networks.iter().map(|name| format!("--filter=network={name}")));
+    lacks_containers(runtime, &filters, |name, _| !own.contains(name), kill).await
+}
+
+/// Fails with the names of the running containers outside of bundles that `is_meant` accepts by their name and labels.
+async fn lacks_containers(
+    runtime: &str,
+    filters: &[String],
+    is_meant: impl Fn(&str, &str) -> bool,
+    kill: oneshot::Receiver<()>,
+) -> Verdict {
+    let engine = match Program::find(runtime) {
+        Ok(engine) => engine,
+        Err(reason) => return Verdict::Unknown(reason),
+    };
+    let mut arguments = vec!["ps", "--format", "{{.Names}}\t{{.Labels}}"];
+    arguments.extend(filters.iter().map(String::as_str));
+    let listing = match engine.ask(&arguments, kill).await {
+        None => return super::cancelled(),
+        Some(Ok(listing)) => listing,
+        Some(Err(failed)) => return Verdict::Unknown(last_line(&failed.message).to_owned()),
+    };
+
+    let mut names = BTreeSet::new();
+    for (name, labels) in listing.lines().filter_map(|line| line.split_once(['\t', ' '])) {
+        if bundle_of(name).is_none() && is_meant(name, labels) {
+            names.insert(name);
+        }
+    }
+    if names.is_empty() {
+        Verdict::Passed
+    } else {
+        Verdict::Failed(Vec::from_iter(names).join(", "))
+    }
+}
+
+/// The application for a container's Compose project. Docker prints a label as `NAME=VALUE`, and Podman as `NAME:VALUE`.
+fn project_in(labels: &str) -> Option<&str> {
+    let value =
+        labels.split(PROJECT_LABEL).skip(1).find_map(|rest| rest.strip_prefix(['=', ':']))?;
+    // No id begins with a digit.
+    let project = value.split([',', ' ', ']']).next()?;
+    Some(project.trim_start_matches(|c: char| !c.is_ascii_alphabetic()))
 }
 
 pub(super) async fn has_image(

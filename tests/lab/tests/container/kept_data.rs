@@ -46,12 +46,13 @@ fn compose_up(shop: &Shop, node: &str, script: &str) {
 fn data_of_compose_on_another_node_refuses_a_deployment() {
     let shop = start(Runtime::Docker);
     shop.prepare("node2").unwrap();
-    compose_up(&shop, "node2", "echo 1 >/named/row; echo 1 >/data/row");
+    compose_up(&shop, "node2", "echo 1 >/named/row; echo 1 >/data/row; echo 1 >/upload");
 
     for options in ["", "--replicated disk"] {
         let refusal = deploy(&shop, KEEPER, options).unwrap_err();
         assert_says(&refusal, "shop_named/_data on node2");
         assert_says(&refusal, "/data in keeper would begin empty");
+        assert_says(&refusal, "on node2, the container shop-keeper-1 has written /upload");
     }
 
     shop.run("node2", "docker rm --force --volumes shop-keeper-1").unwrap();
@@ -80,6 +81,61 @@ fn a_takeover_does_not_drop_a_writable_layer() {
             .unwrap(),
         ""
     );
+}
+
+const STATELESS: &str = "name: shop
+services: {web: {image: 'REGISTRY/shop:1', restart: always, stop_grace_period: 1s}}";
+
+fn containers_outside_the_cluster_are_reported(runtime: Runtime) {
+    let shop = start(runtime);
+    shop.prepare("node2").unwrap();
+    deploy(&shop, STATELESS, "").unwrap();
+    let engine = runtime.name();
+    let said = |verb: &str| shop.sh("node1", &format!("systole {verb}; true")).unwrap();
+    assert!(!said("check --recheck").contains("outside the cluster"));
+
+    compose_up(&shop, "node2", "true");
+    shop.wait_for(TIME_LIMIT, "health names it", || said("health").contains("data: shop-keeper-1"));
+    shop.run("node2", &format!("{engine} stop shop-keeper-1")).unwrap();
+    shop.wait_for(TIME_LIMIT, "that has ended", || !said("health").contains("shop-keeper-1"));
+
+    let has_service =
+        |node: &&str| shop.run(node, &format!("{engine} ps")).unwrap().contains("shop-web");
+    let node = ["node1", "node2"].into_iter().find(has_service).unwrap();
+    let proxy = format!(
+        "{engine} run --detach --name proxy --network shop_default {}/keeper:1",
+        Shop::REGISTRY
+    );
+    shop.run(node, &proxy).unwrap();
+    assert_says(&said("check --recheck"), "stay behind in a failover: proxy");
+    assert!(!said("health").contains("proxy"));
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn podmans_containers_outside_the_cluster_are_reported() {
+    containers_outside_the_cluster_are_reported(Runtime::Podman);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn dockers_containers_outside_the_cluster_are_reported() {
+    containers_outside_the_cluster_are_reported(Runtime::Docker);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_login_that_is_refused_does_not_replace_the_stored_one() {
+    let shop = start(Runtime::Podman);
+    deploy(&shop, STATELESS, "").unwrap();
+    let stored = || shop.sh("node1", "systole secret get shop-web registry_credentials").unwrap();
+    let working = stored();
+
+    let logins = format!(r#"{{"auths": {{"{}": {{"auth": "YW5uOndyb25n"}}}}}}"#, Shop::REGISTRY);
+    shop.write("node1", "logins.json", &logins).unwrap();
+    let again = "REGISTRY_AUTH_FILE=$PWD/logins.json systole app deploy --yes 2>&1";
+    assert_says(&shop.run("node1", again).unwrap(), "refuses your login");
+    assert_eq!(stored(), working);
 }
 
 /// Each version notes its start. The third then fails.
@@ -125,6 +181,7 @@ services:
     image: REGISTRY/shop:1
     stop_grace_period: 1s
     environment: {APP_KEY: Zq7vKm2xRt}
+    labels: {backup.password: sesame55}
     entrypoint: [sh, -c, 'echo ${CACHE_PASSWORD} >/given; echo uses $$APP_KEY; exec sleep 9999']
     healthcheck: {test: [CMD, sh, -c, '[ $$(cat /given) = ${CACHE_PASSWORD} ]'], interval: 2s}";
     deploy(&shop, file, "").unwrap();
@@ -137,9 +194,15 @@ services:
         cib = shop.sh("node1", "cibadmin --query").unwrap();
         cib.contains("command_settings")
     });
-    for password in ["hunter22", "sesame33", "sesame44"] {
+    for password in ["hunter22", "sesame33", "sesame44", "sesame55"] {
         assert!(!cib.contains(password), "{password}");
     }
+
+    let labels = "podman ps --format '{{.Labels}}'";
+    assert_says(
+        &["node1", "node2"].map(|node| shop.run(node, labels).unwrap()).concat(),
+        "sesame55",
+    );
 
     shop.run("node1", "systole app exec shop cache mkdir /go").unwrap();
     shop.wait_for(TIME_LIMIT, "the command has had its arguments", || {

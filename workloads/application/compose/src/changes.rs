@@ -5,13 +5,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use application_workload::application::history::History;
-use cib_model::container::copy::PlainContainer;
 use cib_xml::digest::md5_hex;
 use common_text::command;
 use resource_agents_agents::container_spec::FILES_MAX;
 
 use crate::document::discovery::{USUAL_FILES, USUAL_OVERRIDES};
-use crate::host::engines::{Container, Engines};
 use crate::read::files::read_tree;
 
 /// Larger than any file that a deployment stores.
@@ -105,19 +103,6 @@ pub(crate) fn forgotten_inputs(
         )
     };
     dropped.into_iter().filter(|path| Path::new(path).is_file()).map(describe).collect()
-}
-
-/// One warning for each container that Compose runs beside the cluster, as after a habitual `docker compose up`.
-pub fn started_by_compose(engines: &Engines, application: &str) -> Vec<String> {
-    let describe = |container: &Container| {
-        let PlainContainer { engine, name, .. } = &container.plain;
-        format!(
-            "Compose runs the container {name} beside the cluster's, and it may serve outdated data; run {}, and \
-             disable whatever starts Compose",
-            command!("{} stop {}", engine, name)
-        )
-    };
-    engines.running_in(application).map(describe).collect()
 }
 
 /// People edit a mounted file of settings, or drop a file into a mounted directory, and expect an effect.

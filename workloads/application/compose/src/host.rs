@@ -14,11 +14,18 @@ pub struct Host {
     pub is_installed: fn(Engine) -> bool,
     /// The user's `USER:PASSWORD` for the registry of an image. It may add warnings.
     pub login: fn(&str, &mut Vec<String>) -> Option<String>,
+    /// Whether the registry of an image refuses that login.
+    pub refuses_login: fn(Engine, &str) -> bool,
     pub mounts: fn() -> io::Result<Vec<Mount>>,
 }
 
 impl Host {
-    pub const LOCAL: Host = Host { is_installed, login: logins::find, mounts: mounts::own };
+    pub const LOCAL: Host = Host {
+        is_installed,
+        login: logins::find,
+        refuses_login: registry::refuses_login,
+        mounts: mounts::own,
+    };
 }
 
 fn is_installed(engine: Engine) -> bool {

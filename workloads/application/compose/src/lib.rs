@@ -39,7 +39,7 @@ use application_workload::application::history::History;
 pub use application_workload::engine::Engine;
 use crm_procedures::edit::xml_id;
 
-pub use self::changes::{ineffective_changes, started_by_compose};
+pub use self::changes::ineffective_changes;
 use self::document::Document;
 pub use self::document::Files;
 pub use self::document::discovery::compose_files;

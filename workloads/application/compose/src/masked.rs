@@ -43,12 +43,15 @@ fn known_secrets(project: &Project<'_>, services: &[Service]) -> Vec<String> {
     secrets
 }
 
-/// Moves each command and health check that contains a secret into its service's payload. Returns whether there is one.
+/// Moves each command, health check, label and option for logging that contains a secret into its service's payload.
+/// Returns whether there is one.
 pub(crate) fn store_secret_commands(project: &Project<'_>, services: &mut [Service]) -> bool {
     let secrets = known_secrets(project, services);
     let mut has_any = false;
 
     for service in services {
+        has_any |= store_secret_options(service, &secrets);
+
         let mut commands = vec![(&mut service.command, &mut service.payload.command)];
         if let Some(check) = &mut service.health {
             commands.push((&mut check.command, &mut service.payload.health_command));
@@ -71,6 +74,27 @@ pub(crate) fn store_secret_commands(project: &Project<'_>, services: &mut [Servi
         }
     }
     has_any
+}
+
+fn store_secret_options(service: &mut Service, secrets: &[String]) -> bool {
+    let secret_value = |option: &str| {
+        let pair = option.strip_prefix("--label=").or(option.strip_prefix("--log-opt="))?;
+        let (name, value) = pair.split_once('=')?;
+        let mut shown = Value::from(value);
+        mask(name, &mut shown, secrets);
+        (shown != value).then(|| value.to_owned())
+    };
+
+    for option in std::mem::take(&mut service.options) {
+        match secret_value(&option) {
+            Some(value) => {
+                service.secrets.push(value);
+                service.payload.options.push(option);
+            }
+            None => service.options.push(option),
+        }
+    }
+    !service.payload.options.is_empty()
 }
 
 /// The merged file with the services that run; null if it is too large.

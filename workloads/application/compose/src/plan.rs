@@ -25,7 +25,6 @@ mod storage;
 mod storage_ties;
 mod together;
 mod volumes;
-mod writable_layer;
 
 use self::relocation::Relocator;
 use crate::input::Options;

@@ -54,7 +54,7 @@ fn write(
 
     let mut lines = String::new();
     for (name, value) in &payload.environment {
-        if value.contains(['\n', '\r']) || value.len() > LINE_MAX {
+        if !fits_line(value) {
             options.push(format!("--env={name}"));
             inherited.push((name.clone(), value.clone()));
         } else {
@@ -66,6 +66,21 @@ fn write(
         private(in_memory)?;
         common_fs::volatile::write(&path, lines)?;
         options.push(format!("--env-file={}", path.display()));
+    }
+
+    let mut labels = String::new();
+    for option in &payload.options {
+        match option.strip_prefix("--label=") {
+            Some(label) if fits_line(label) => labels += &format!("{label}\n"),
+            // The engines take these only on the command line.
+            _ => options.push(option.clone()),
+        }
+    }
+    if !labels.is_empty() {
+        let path = in_memory.join("labels");
+        private(in_memory)?;
+        common_fs::volatile::write(&path, labels)?;
+        options.push(format!("--label-file={}", path.display()));
     }
 
     for (number, (target, files)) in payload.mounts.iter().enumerate() {
@@ -80,6 +95,10 @@ fn write(
         options.push(format!("--volume={}:{target}:ro,Z", source.display()));
     }
     Ok(options)
+}
+
+fn fits_line(text: &str) -> bool {
+    !text.contains(['\n', '\r']) && text.len() <= LINE_MAX
 }
 
 fn write_file(mount: &Path, file: &File) -> io::Result<()> {
@@ -134,6 +153,7 @@ mod tests {
                 vec![file("", 0o755, None), file("run", 0o750, Some("#!"))],
             )]
             .into(),
+            options: vec!["--label=backup.key=sesame".to_owned()],
             ..Payload::default()
         };
 
@@ -143,6 +163,10 @@ mod tests {
         assert!(!options.contains("sesame") && options.contains("--env=KEY"), "{options}");
         assert_eq!(inherited, [("KEY".to_owned(), "sesame\nsesame".to_owned())]);
         assert_eq!(fs::read_to_string(directories[0].join("environment")).unwrap(), "A=sesame\n");
+        assert_eq!(
+            fs::read_to_string(directories[0].join("labels")).unwrap(),
+            "backup.key=sesame\n"
+        );
         assert_eq!(
             directories[1].join("0/run").metadata().unwrap().permissions().mode() & 0o777,
             0o750

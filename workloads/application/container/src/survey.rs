@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use application_workload::engine::{Engine, Quirks};
 use application_workload::remnants::{self, MountPoint, Question, Remnant};
+use application_workload::writable_layer;
 use cib_model::container::bundle_of;
 use resource_agents_agents::ocf::{Context, Failure};
 use serde_json::Value;
@@ -33,14 +34,14 @@ pub(super) fn act(context: &Context) -> Result<(), Failure> {
     if let Some(project) = &question.project {
         for engine in Engine::ALL {
             // An engine that is stopped or hangs still has its volumes on the disk.
-            let of_engine = ask_engine(engine, project, &names);
+            let of_engine = ask_engine(engine, project, &names, question.wants_layers);
             found.extend(of_engine.unwrap_or_else(|_| on_disk(engine, &names)));
         }
         let accounts = common_fs::bounded::read("/etc/passwd", FILE_MAX).unwrap_or_default();
         found.extend(rootless(&String::from_utf8_lossy(&accounts), &names));
     }
 
-    found.retain(|remnant| has_data(Path::new(&remnant.directory)));
+    found.retain(|remnant| remnant.layer.is_some() || has_data(Path::new(&remnant.directory)));
     let json = serde_json::to_string(&found).expect("all keys are strings");
     resource_agents_agents::print(&json);
     Ok(())
@@ -62,7 +63,12 @@ fn has_data(path: &Path) -> bool {
 }
 
 /// The volumes with these names, and whatever the project's containers write to.
-fn ask_engine(engine: Engine, project: &str, names: &[&str]) -> Result<Vec<Remnant>, Failure> {
+fn ask_engine(
+    engine: Engine,
+    project: &str,
+    names: &[&str],
+    wants_layers: bool,
+) -> Result<Vec<Remnant>, Failure> {
     let command = Command::find(engine.name())?.within(ENGINE_TIMEOUT);
     let mut found = Vec::new();
 
@@ -80,20 +86,44 @@ fn ask_engine(engine: Engine, project: &str, names: &[&str]) -> Result<Vec<Remna
         // A container that has just been removed mounts nothing.
         let json = command.call_successfully(&["container", "inspect", id]).unwrap_or_default();
         let containers: Vec<Value> = serde_json::from_str(&json).unwrap_or_default();
-        found.extend(containers.iter().flat_map(written_by));
+
+        // The cluster's containers inherit the labels of an image that Compose has built.
+        for container in containers.iter().filter(|one| bundle_of(name_of(one)).is_none()) {
+            found.extend(written_by(container));
+            if wants_layers {
+                found.extend(layer_of(&command, container));
+            }
+        }
     }
     Ok(found)
+}
+
+fn name_of(container: &Value) -> &str {
+    container["Name"].as_str().unwrap_or_default().trim_start_matches('/')
+}
+
+fn service_of(container: &Value) -> String {
+    let label = &container["Config"]["Labels"]["com.docker.compose.service"];
+    label.as_str().unwrap_or_default().to_owned()
+}
+
+fn layer_of(command: &Command, container: &Value) -> Option<Remnant> {
+    let mounts = container["Mounts"].as_array().into_iter().flatten();
+    let mut mounted = Vec::from_iter(mounts.filter_map(|mount| mount["Destination"].as_str()));
+    let scratch = container["HostConfig"]["Tmpfs"].as_object().into_iter().flatten();
+    mounted.extend(scratch.map(|(path, _)| path.as_str()));
+
+    let name = name_of(container);
+    let changes = command.call_successfully(&["diff", name]);
+    let changes = changes.map_err(|failure| failure.reason.unwrap_or_default());
+    let loss = writable_layer::loss(&command.name(), name, changes, &mounted)?;
+    Some(Remnant { layer: Some((service_of(container), loss)), ..Remnant::default() })
 }
 
 /// Takes an element of the output of `container inspect`.
 fn written_by(container: &Value) -> Vec<Remnant> {
     let text = |json: &Value| json.as_str().unwrap_or_default().to_owned();
-
-    // The cluster's containers inherit the labels of an image that Compose has built.
-    if bundle_of(text(&container["Name"]).trim_start_matches('/')).is_some() {
-        return Vec::new();
-    }
-    let service = text(&container["Config"]["Labels"]["com.docker.compose.service"]);
+    let service = service_of(container);
 
     let mut found = Vec::new();
     for mount in container["Mounts"].as_array().into_iter().flatten() {
@@ -106,7 +136,7 @@ fn written_by(container: &Value) -> Vec<Remnant> {
         let target = text(&mount["Destination"]).trim_end_matches('/').to_owned();
 
         let mounted_at = Some(MountPoint { service: service.clone(), target });
-        found.push(Remnant { source, directory, user: None, mounted_at });
+        found.push(Remnant { source, directory, mounted_at, ..Remnant::default() });
     }
     found
 }

@@ -11,6 +11,7 @@ pub mod deployment;
 pub mod engine;
 pub mod needs;
 pub mod remnants;
+pub mod writable_layer;
 
 use cib_xml::Doc;
 use crm_api::secret::Place;

@@ -17,6 +17,8 @@ pub struct Question {
     pub project: Option<String>,
     /// Paths, and names of volumes.
     pub sources: BTreeSet<String>,
+    /// Whether to look at what those containers have written outside their volumes.
+    pub wants_layers: bool,
 }
 
 /// A path or volume that has data on a node.
@@ -30,6 +32,8 @@ pub struct Remnant {
     pub user: Option<String>,
     /// Set if a container of the project mounts it.
     pub mounted_at: Option<MountPoint>,
+    /// Set if the source is a container's writable layer: its service, and the reason why it must not be dropped.
+    pub layer: Option<(String, String)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +73,8 @@ pub struct Beginnings {
     pub targets: BTreeMap<String, BTreeSet<String>>,
     /// The node whose containers `--replicated` takes over, with the volumes of their images.
     pub taken_over_on: Option<String>,
+    /// The node on which the command runs. The command examines the writable layers there itself.
+    pub deployed_on: Option<String>,
 }
 
 impl Beginnings {
@@ -83,7 +89,7 @@ impl Beginnings {
             sources.insert(mount.source.clone());
             sources.extend(mount.of_compose.clone());
         }
-        Some(Question { project: Some(self.project.clone()), sources })
+        Some(Question { project: Some(self.project.clone()), sources, wants_layers: self.is_first })
     }
 
     /// The reasons to refuse the deployment, each with a remedy.
@@ -99,7 +105,11 @@ impl Beginnings {
 
         let mut losses = Vec::new();
         for (node, remnant) in found {
-            if let Some(mount) = resumed.iter().find(|mount| mount.replaces(remnant)) {
+            if let Some((service, loss)) = &remnant.layer {
+                if self.targets.contains_key(service) && self.deployed_on.as_deref() != Some(node) {
+                    losses.push(format!("on {node}, {loss}"));
+                }
+            } else if let Some(mount) = resumed.iter().find(|mount| mount.replaces(remnant)) {
                 losses.push(format!(
                     "both {} on {node} and {} have data; move away the one that is outdated, and deploy on {node} \
                      with --replicated",
@@ -202,6 +212,7 @@ mod tests {
             is_first: true,
             targets: [("db".to_owned(), ["/data".to_owned()].into())].into(),
             taken_over_on: None,
+            deployed_on: Some("alpha".to_owned()),
         }
     }
 
@@ -227,6 +238,18 @@ mod tests {
             assert_eq!(shop().losses(&answers(std::slice::from_ref(&copy), &on_beta)), [""; 0]);
         }
         assert_eq!(shop().losses(&answers(&[], &[remnant("blog_data")])), [""; 0]);
+    }
+
+    #[test]
+    fn a_writable_layer_on_another_node_is_a_loss() {
+        let layer = |service: &str| {
+            let layer = Some((service.to_owned(), "it has written /uploads".to_owned()));
+            [Remnant { layer, ..Remnant::default() }]
+        };
+        let losses = |alpha: &[Remnant], beta: &[Remnant]| shop().losses(&answers(alpha, beta));
+
+        assert_eq!(losses(&[], &layer("db")), ["on beta, it has written /uploads"]);
+        assert_eq!(losses(&layer("db"), &layer("not-deployed")), [""; 0]);
     }
 
     #[test]

@@ -3,10 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use cib_model::container::copy::PlainContainer;
 use common_text::command;
-
-use crate::host::engines::{Container, Engines};
 
 /// A container makes what is below these anew at each start, or can do without it. The engines add their init programs.
 const DISPOSABLE: [&str; 14] = [
@@ -31,21 +28,23 @@ const DISPOSABLE_ENDINGS: [&str; 5] = ["_history", ".lock", ".log", ".pid", ".so
 
 const LISTED_MAX: usize = 3;
 
-/// The reason to refuse the takeover of a container, if there is one.
-pub(super) fn loss(engines: &Engines, container: &Container) -> Option<String> {
-    let PlainContainer { engine, name, .. } = &container.plain;
-    let changes = match (engines.diff?)(&container.plain) {
+/// The reason to refuse the takeover of a container, if there is one. `changes` is the output of `diff`, or the reason
+/// why there is none. `mounted` has the paths in the container that have a mount or a tmpfs.
+pub fn loss(
+    engine: &str,
+    name: &str,
+    changes: Result<String, String>,
+    mounted: &[&str],
+) -> Option<String> {
+    let changes = match changes {
         Ok(changes) => changes,
-        Err(error) => {
+        Err(reason) => {
             return Some(format!(
-                "it is not known whether the container {name} has data outside its volumes, because {error:#}"
+                "it is not known whether the container {name} has data outside its volumes, because {reason}"
             ));
         }
     };
-
-    let mut mounted = Vec::from_iter(container.mounts.iter().map(|mount| mount.target.as_str()));
-    mounted.extend(container.scratch.iter().map(String::as_str));
-    let paths = data_in(&changes, &mounted);
+    let paths = data_in(&changes, mounted);
 
     let listed = match paths.len() {
         0 => return None,

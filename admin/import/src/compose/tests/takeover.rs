@@ -174,18 +174,6 @@ fn no_service_is_started_on_data_that_compose_still_uses() {
 }
 
 #[test]
-fn a_container_of_compose_beside_the_cluster_is_reported() {
-    let mut engines = survey();
-    let mut own = container("shop", "built", ("built", "b1"), &[]);
-    own["Name"] = "shop-built-docker-0".into();
-    engines.add("docker", &[own], &[]);
-
-    let warnings = application_compose::started_by_compose(&engines, "shop");
-    assert_eq!(warnings.len(), 2, "{warnings:?}");
-    assert!(warnings[0].contains("'docker stop shop-db-1'"), "{warnings:?}");
-}
-
-#[test]
 fn a_printed_file_finds_the_same_data_from_another_directory() {
     for replicated in [None, "disk".parse().ok()] {
         let directory = || Directory {

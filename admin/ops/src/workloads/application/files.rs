@@ -1,7 +1,5 @@
 //! The Compose file that an application runs, and the changes of its project that it has not got.
 
-use application_compose::{Engine, Engines};
-use application_workload::application::Definition;
 use application_workload::application::history::History;
 use cib_model::container::PAYLOAD;
 use common_text::command;
@@ -43,25 +41,12 @@ pub fn compose_file(cluster: &mut Cluster, name: &str) -> anyhow::Result<(String
     Ok((text, warnings))
 }
 
-/// Warnings about an application's project on this node: its files, and the containers of Compose. There
-/// are none if the cluster does not answer.
+/// Warnings about the files of an application's project on this node. There are none if the cluster does not answer.
 pub fn ineffective_changes(cluster: &mut Cluster, name: &str) -> Vec<String> {
     if !cluster.is_live() {
         return Vec::new();
     }
     let (Ok(cib), Ok(info)) = (cluster.cib(), cluster.info()) else { return Vec::new() };
     let history = History::read(&cib, name);
-    let mut warnings = application_compose::ineffective_changes(&history, &info.name);
-
-    // Only root sees the containers that the cluster has taken over.
-    let services = Definition::of(&cib, name, &[]).services;
-    let engine = services.first().and_then(|service| Engine::named(&service.runtime()));
-    if let Some(engine) = engine
-        && history.project_files.contains_key(&info.name)
-        && admin_base::secrets::names().is_ok()
-    {
-        let engines = Engines::running_under_compose(engine);
-        warnings.extend(application_compose::started_by_compose(&engines, name));
-    }
-    warnings
+    application_compose::ineffective_changes(&history, &info.name)
 }

@@ -25,7 +25,7 @@ pub fn examine_nodes(cluster: &mut Cluster, source: &mut Source) -> anyhow::Resu
         && let Some(node) = outdated_among(cluster, &nodes)?
     {
         return Err(ErrorKind::Incompatible.error(format!(
-            "nothing was changed: {node} cannot run a command or health check that contains a password; upgrade \
+            "nothing was changed: {node} cannot run a command, health check or label that contains a password; upgrade \
              Systole there, or pass the password in the environment"
         )));
     }

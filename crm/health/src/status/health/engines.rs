@@ -14,7 +14,17 @@ pub(super) fn problems(cluster: &ClusterState) -> Vec<Problem> {
     }
 
     let mut found = Vec::new();
-    for (node, requirement, reason) in Survey::new(&cluster.view, results).engine_faults() {
+    let survey = Survey::new(&cluster.view, results);
+    for (node, containers) in survey.started_by_compose() {
+        let cause = format!(
+            "Compose runs containers of an application on {node}, beside the cluster's, and they may serve outdated \
+             data: {containers}"
+        );
+        let remedy = Remedy::repair("Stop them there, and disable whatever starts Compose");
+        found.push(Problem::new(Code::RunsTwice, cause, remedy).on(node));
+    }
+
+    for (node, requirement, reason) in survey.engine_faults() {
         let problem = match requirement {
             Requirement::EngineStore(_) => Problem::new(
                 Code::EngineStoreFull,

@@ -221,7 +221,8 @@ fn health(service: &Service) -> Vec<(&'static str, String)> {
     all
 }
 
-/// The user's login replaces the stored one. Without a login, the stored one stays as long as the registry does.
+/// The user's login replaces the stored one, unless the registry refuses it: no rollback brings the stored one back.
+/// Without a login, the stored one stays as long as the registry does.
 fn login(
     project: &Project<'_>,
     service: &Service,
@@ -245,6 +246,15 @@ fn login(
         || (project.cluster.stored_secret)(&service.id, REGISTRY_CREDENTIALS).as_ref()
             != Some(&credentials)
     {
+        if earlier.is_some() && (project.host.refuses_login)(project.engine, image) {
+            let registry = registry_of(image);
+            notes.push(format!(
+                "{registry} refuses your login, so {} keeps the stored one",
+                service.id
+            ));
+            return Ok(parameter);
+        }
+
         let place = Place::new(&service.id, REGISTRY_CREDENTIALS).map_err(anyhow::Error::msg)?;
         source.secrets.push(Change {
             place,

@@ -90,6 +90,9 @@ fn differences(id: &str, old: &Payload, new: &Payload) -> Vec<String> {
     if old.health_command != new.health_command {
         lines.push(format!("~ {id}: health check"));
     }
+    if old.options != new.options {
+        lines.push(format!("~ {id}: labels or logging options"));
+    }
     lines
 }
 

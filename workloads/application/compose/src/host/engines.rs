@@ -8,7 +8,7 @@ use std::process::Command;
 
 use anyhow::{Context, ensure};
 use application_workload::engine::{Engine, Quirks};
-use application_workload::{build, remnants};
+use application_workload::{build, remnants, writable_layer};
 use cib_model::container::bundle_of;
 use cib_model::container::copy::PlainContainer;
 use serde_json::Value;
@@ -17,8 +17,6 @@ use crate::names::plain;
 
 /// The time limit for each question.
 const TIMEOUT_S: u32 = 120;
-/// The limit for a command that only warns, and must work while an engine hangs.
-const BRIEF_TIMEOUT_S: u32 = 10;
 /// The exit status of `timeout` for a program that does not exist.
 const NOT_INSTALLED: i32 = 127;
 /// How many objects one call inspects, because its output is limited.
@@ -162,19 +160,15 @@ impl Engines {
         engines
     }
 
-    /// Only the running containers that Compose has created with this engine. There are none if it does not answer.
-    pub fn running_under_compose(engine: Engine) -> Engines {
-        let ask = |arguments: &[&str]| ask_within(BRIEF_TIMEOUT_S, engine.name(), arguments);
-        let ids = ask(&["container", "ls", "--quiet", OF_COMPOSE]).unwrap_or_default();
-        let ids = Vec::from_iter(ids.split_whitespace());
+    /// See [`writable_layer::loss`].
+    pub(crate) fn loss_in_layer(&self, container: &Container) -> Option<String> {
+        let PlainContainer { engine, name, .. } = &container.plain;
+        let changes = (self.diff?)(&container.plain).map_err(|error| format!("{error:#}"));
 
-        let mut engines = Engines::default();
-        for ids in ids.chunks(NAMES_MAX) {
-            let json = ask(&[&["container", "inspect"], ids].concat()).unwrap_or_default();
-            let containers: Vec<Value> = serde_json::from_str(&json).unwrap_or_default();
-            engines.add(engine.name(), &containers, &[]);
-        }
-        engines
+        let mut mounted =
+            Vec::from_iter(container.mounts.iter().map(|mount| mount.target.as_str()));
+        mounted.extend(container.scratch.iter().map(String::as_str));
+        writable_layer::loss(engine, name, changes, &mounted)
     }
 
     /// The containers of a Compose project that run. Those of the cluster inherit the labels of an image that Compose

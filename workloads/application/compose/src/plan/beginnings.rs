@@ -8,7 +8,6 @@ use cib_model::container::{RunOptions, bundle_of};
 use resource_agents_agents::container_spec::Volume;
 
 use super::volumes::name_for_compose;
-use super::writable_layer;
 use crate::input::Purpose;
 use crate::model::extension::Home;
 use crate::model::mount::{Mount, Origin};
@@ -74,6 +73,7 @@ pub(crate) fn complete(project: &Project<'_>, services: &[Service], source: &mut
         previous.services.is_empty() && history.data.is_empty() && history.replicated.is_none();
 
     if beginnings.is_first {
+        beginnings.deployed_on.clone_from(&project.cluster.local_node);
         for service in services.iter().filter(|service| service.ending != Ending::Job) {
             let of_options = RunOptions::parse(&service.options).mounts;
             let mounts = service.binds.iter().chain(&of_options);
@@ -112,5 +112,5 @@ fn data_in_layers(project: &Project<'_>, services: &[Service]) -> Vec<String> {
             && bundle_of(&container.plain.name).is_none()
             && services.iter().any(|service| service.name == container.service)
     });
-    replaced.filter_map(|container| writable_layer::loss(engines, container)).collect()
+    replaced.filter_map(|container| engines.loss_in_layer(container)).collect()
 }

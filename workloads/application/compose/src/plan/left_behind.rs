@@ -12,7 +12,6 @@ use cib_model::container::bundle_of;
 use super::images::is_same_name;
 use super::locations::{belongs_to_host, is_system};
 use super::origins::is_set_aside;
-use super::writable_layer;
 use crate::host::engines::{Container, Engines, Mounted, Volume};
 use crate::model::project::Project;
 use crate::model::service::Service;
@@ -59,7 +58,7 @@ impl Takeover<'_> {
                 }
                 (true, true, None) => {}
             }
-            losses.extend(writable_layer::loss(self.engines(), container));
+            losses.extend(self.engines().loss_in_layer(container));
         }
 
         if self.is_first {
