@@ -269,7 +269,7 @@ fn main(config: &Config, version: u32, state: &Replication) -> String {
     set("max_slot_wal_keep_size", &format!("{}MB", (total >> 22).clamp(64, 1 << 30)));
     set("max_wal_senders", "32");
     set("max_replication_slots", "32");
-    set("include_if_exists", &config.base_file().to_string_lossy());
+    set(base_directive(config), &config.base_file().to_string_lossy());
     // Defaults that only the parameter `settings` may override.
     set("listen_addresses", "*");
     // On a primary these would apply to logical subscriptions, and a distant primary needs more time.
@@ -331,6 +331,18 @@ fn main(config: &Config, version: u32, state: &Replication) -> String {
         set("wal_keep_size", "1TB");
     }
     text
+}
+
+/// A server must not start without a `config_file` that this node has had. The standby of an adopted server may never
+/// have had it, and then is only not ready.
+fn base_directive(config: &Config) -> &'static str {
+    let Some(file) = &config.config_file else { return "include_if_exists" };
+    let mut line = String::new();
+    put(&mut line, "include", &file.to_string_lossy());
+
+    let was_there =
+        || untrusted::read_text(&main_file(config)).is_ok_and(|text| text.contains(&line));
+    if file.exists() || was_there() { "include" } else { "include_if_exists" }
 }
 
 /// Removes managed settings from the file of `ALTER SYSTEM`, which would override the agent's. Returns their names.

@@ -4,7 +4,7 @@ mod commands;
 mod copies;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -47,6 +47,8 @@ pub(super) struct Instance<'a> {
 
 pub(super) struct Slots {
     known: BTreeSet<String>,
+    /// See [`Slot::is_from_term`].
+    from_term: BTreeSet<String>,
     copies: Copies,
     pub(super) report: BTreeMap<String, Option<u64>>,
     /// See [`Profile::failover_slots`](database_replication::Profile::failover_slots).
@@ -68,15 +70,23 @@ fn memory_file(config: &Config) -> PathBuf {
     config.place.home.join("slots.json")
 }
 
+fn term_file(config: &Config) -> PathBuf {
+    config.place.home.join("slots-as-primary.json")
+}
+
+fn read_names(file: &Path) -> BTreeSet<String> {
+    serde_json::from_slice(&untrusted::read(file).unwrap_or_default()).unwrap_or_default()
+}
+
 fn stamps(config: &Config) -> Stamps {
     Stamps::of(&[config.place.data.join("pg_replslot")])
 }
 
 impl Slots {
     pub(super) fn open(config: &Config) -> Slots {
-        let text = untrusted::read(&memory_file(config)).unwrap_or_default();
         Slots {
-            known: serde_json::from_slice(&text).unwrap_or_default(),
+            known: read_names(&memory_file(config)),
+            from_term: read_names(&term_file(config)),
             copies: Copies::default(),
             report: BTreeMap::new(),
             for_failover: BTreeSet::new(),
@@ -130,6 +140,26 @@ impl Slots {
         }
     }
 
+    fn track_term(
+        &mut self,
+        existing: &mut BTreeMap<String, Slot>,
+        instance: &Instance<'_>,
+    ) -> anyhow::Result<()> {
+        let mut names = BTreeSet::new();
+        for (name, slot) in
+            existing.iter_mut().filter(|(_, slot)| !slot.is_physical && !slot.is_copy)
+        {
+            slot.is_from_term = instance.state == State::Primary || self.from_term.contains(name);
+            names.extend(slot.is_from_term.then(|| name.clone()));
+        }
+
+        if names != self.from_term {
+            write_file(&term_file(instance.config), &serde_json::to_string(&names)?)?;
+            self.from_term = names;
+        }
+        Ok(())
+    }
+
     pub(super) fn maintain(&mut self, instance: &Instance<'_>) -> anyhow::Result<()> {
         let Instance { config, sql, reports, state, has_room, .. } = *instance;
         if let Some((name, creation)) = self.creation.take_if(|(_, thread)| thread.is_finished())
@@ -144,6 +174,7 @@ impl Slots {
         self.listed = stamps(config);
         let mut existing = list(sql, instance.version)?;
         self.track_idleness(&mut existing);
+        self.track_term(&mut existing, instance)?;
         let existing = &existing;
 
         let copies_slots = instance.version >= FAILOVER_SLOTS_SINCE
@@ -254,6 +285,7 @@ pub(super) fn list(sql: &Connection, version: u32) -> Result<BTreeMap<String, Sl
             is_copy: is_copy == "t",
             was_copied: was_copied == "t",
             holds_back_vacuum: holds_back == "t",
+            is_from_term: false,
             idle: Duration::ZERO,
             database: database.clone(),
         };

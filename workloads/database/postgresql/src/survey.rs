@@ -42,6 +42,14 @@ fn survey(config: &Config) -> anyhow::Result<Survey> {
     ensure_port_is_allowed(config)?;
     confinement::ensure_port_is_allowed(&installation.path("postgres"), config.port)?;
 
+    if let Some(file) =
+        config.config_file.as_ref().filter(|file| !file.starts_with(&config.place.data))
+    {
+        let unreadable =
+            |error| anyhow::anyhow!("cannot read config_file {}: {error}", file.display());
+        untrusted::read(file).map_err(unreadable)?;
+    }
+
     let mut survey = inspect(config, installation.version);
     if survey.is_empty {
         locales::ensure_installed(&config.initdb_options)?;

@@ -7,8 +7,8 @@
 //! - A slot is advanced only to a position that its consumer has confirmed.
 //! - A logical slot that has been lost is never created again: its consumer would skip changes unnoticed.
 //! - A physical slot without a consumer holds back no vacuum for long, but still retains the log.
-//! - A slot that the operator has created is only marked for failover. It is dropped only on a former primary, once the
-//!   successor has it.
+//! - A slot that the operator has created is only marked for failover. It is dropped only on a former primary that
+//!   follows its successor.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -91,6 +91,8 @@ pub struct Slot {
     pub is_copy: bool,
     /// It began as such a copy. This outlasts the server's promotion.
     pub was_copied: bool,
+    /// It is logical, and has existed while this server was the primary.
+    pub is_from_term: bool,
     /// It keeps vacuum from removing rows. A standby's feedback passes that on to its upstream.
     pub holds_back_vacuum: bool,
     /// How long it has had no consumer.
@@ -293,9 +295,12 @@ impl View<'_> {
             return (is_of_member || is_permanent) && (slot.is_lost || !self.has_room);
         }
 
-        // A former primary's slot would retain log for ever, and keep the server from copying its successor.
-        let has_successor = self.primary().is_some_and(|report| report.slots.contains_key(name));
-        self.state == State::Streaming && (is_permanent || (slot.fails_over && has_successor))
+        // A former primary's slot would retain log for ever, keep the server from copying its successor, and return at
+        // its old position with a promotion.
+        let is_superseded = self.primary().is_some_and(|report| {
+            slot.is_from_term || (slot.fails_over && report.slots.contains_key(name))
+        });
+        self.state == State::Streaming && (is_permanent || is_superseded)
     }
 
     /// The offset from which the consumer of a slot needs the log, if that is known.
@@ -319,6 +324,7 @@ mod tests {
         fails_over: false,
         is_copy: false,
         was_copied: false,
+        is_from_term: false,
         holds_back_vacuum: false,
         idle: Duration::ZERO,
         database: String::new(),
@@ -402,6 +408,16 @@ mod tests {
         };
         assert_eq!(changes(&[]), []);
         assert_eq!(changes(&[("sub", None)]), [Change::Drop("sub".into())]);
+    }
+
+    #[test]
+    fn a_former_primary_drops_the_slots_that_the_failover_has_lost() {
+        let existing =
+            [("lost", Slot { is_from_term: true, ..logical() }), ("made_here", logical())];
+        let changes = |state| decide(state, &existing, "", &[], &mut BTreeSet::new()).changes;
+
+        assert_eq!(changes(State::Streaming), [Change::Drop("lost".into())]);
+        assert_eq!(changes(State::Primary), []);
     }
 
     #[test]
