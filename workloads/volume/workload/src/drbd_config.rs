@@ -26,8 +26,8 @@ pub fn handler_path(name: &str) -> String {
 /// A script that calls DRBD's fence handler again if that could not write its constraint, as while the daemon restarts.
 /// The kernel calls a handler only once, so writes would stay frozen.
 ///
-/// It repeats the call only while there is no constraint. The handler would take one from a failed write for stored,
-/// although the peer may not have it.
+/// The handler would take a constraint from a failed write for stored, although the peer may not have it. So if there is
+/// one, it is written again, and the call is repeated only once that has been acknowledged.
 ///
 /// The handler takes a peer without a state in the CIB for one that is about to be fenced. That never happens to a
 /// node that was abandoned or removed, so the handler must not wait then.
@@ -64,8 +64,11 @@ if grep -qs '^ *{minor}: .* ro:Secondary/Unknown ds:Consistent/' /proc/drbd; the
     fence --role Promoted
 fi
 while sleep 1; {is_frozen}; do
-    cibadmin --query --xpath "//rsc_location[@rsc='{clone}'][starts-with(@id,'{FENCE_PREFIX}')]" >/dev/null 2>&1
-    [ $? != {NOSUCH} ] || fence
+    constraint=$(cibadmin --query --xpath "//rsc_location[@rsc='{clone}'][starts-with(@id,'{FENCE_PREFIX}')]" 2>/dev/null)
+    case $? in
+        0) cibadmin --replace --scope constraints --xml-text "$constraint" >/dev/null 2>&1 && fence ;;
+        {NOSUCH}) fence ;;
+    esac
 done
 exit 1
 "#
