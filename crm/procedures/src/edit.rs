@@ -148,3 +148,11 @@ fn set_pair(
         modify(section, &doc, false)
     }))
 }
+
+/// The constraint of `systole resource ban`, which `systole resource clear` removes.
+pub(crate) fn ban(resource: &str, node: &str, role: &str) -> Operation {
+    let id = cib_model::moves::ban_id(resource, node);
+    let attributes =
+        [("id", &*id), ("rsc", resource), ("role", role), ("node", node), ("score", "-INFINITY")];
+    modify("constraints", &Doc::with_attrs("rsc_location", &attributes), true)
+}

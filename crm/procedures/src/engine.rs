@@ -81,18 +81,18 @@ impl Timer {
 #[derive(Clone, Debug)]
 pub enum Decision {
     Wait,
-    /// Store the record together with the edit, and then send the request.
+    /// Store the record together with the edit, and then send the requests.
     Continue {
         record: Box<Record>,
         edit: Operation,
-        request: Option<Request>,
+        requests: Vec<Request>,
     },
     End(Box<Progress>),
 }
 
 impl Decision {
     fn store(record: Record) -> Decision {
-        Decision::Continue { record: Box::new(record), edit: NOTHING, request: None }
+        Decision::Continue { record: Box::new(record), edit: NOTHING, requests: Vec::new() }
     }
 }
 
@@ -222,7 +222,7 @@ fn wait_or_refuse(
 
 fn take(mut next: Record, action: Action, seen: &Observation<'_>) -> Result<Decision, Failure> {
     let cib = &seen.facts.cib;
-    let Action { note, disruption, mut edit, request } = action;
+    let Action { note, disruption, mut edit, requests } = action;
 
     // The store would reject an invalid edit each time, and the procedure would never end.
     if edit != NOTHING {
@@ -242,7 +242,7 @@ fn take(mut next: Record, action: Action, seen: &Observation<'_>) -> Result<Deci
     }
 
     next.add_step(note);
-    Ok(Decision::Continue { record: Box::new(next), edit, request })
+    Ok(Decision::Continue { record: Box::new(next), edit, requests })
 }
 
 fn fail(record: &Record, failure: Failure) -> Decision {

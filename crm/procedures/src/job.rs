@@ -42,7 +42,7 @@ pub struct Write {
     pub progress: Progress,
     pub operation: Operation,
     /// To be sent once the write is acknowledged.
-    pub request: Option<Request>,
+    pub requests: Vec<Request>,
     /// An earlier write has recorded the failure that this one helps to undo.
     pub is_undo_step: bool,
 }
@@ -57,16 +57,16 @@ impl Job {
             let decision = engine::advance(&record, seen, &mut timer, self.now);
             round.timers.insert(record.id.clone(), timer);
 
-            let (operation, progress, request) = match decision {
+            let (operation, progress, requests) = match decision {
                 Decision::Wait => continue,
-                Decision::Continue { record: next, edit, request } => {
+                Decision::Continue { record: next, edit, requests } => {
                     let operation = edit::all([edit, next.replace(self.facts.now.seconds)]);
-                    (operation, next.progress(), request)
+                    (operation, next.progress(), requests)
                 }
-                Decision::End(result) => (record.end(&result), *result, None),
+                Decision::End(result) => (record.end(&result), *result, Vec::new()),
             };
             let is_undo_step = record.failure.is_some() && !progress.state.has_ended();
-            round.writes.push(Write { progress, operation, request, is_undo_step });
+            round.writes.push(Write { progress, operation, requests, is_undo_step });
         }
         round
     }

@@ -2,10 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cib_store::Operation;
+use common_text::command;
 use crm_api::Request;
 use crm_service::Service;
 use serde::{Deserialize, Serialize};
 
+use crate::edit;
 use crate::facts::Facts;
 use crate::guard::Guard;
 use crate::redundancy::Redundancy;
@@ -77,6 +80,16 @@ pub struct FailCount {
     pub lineage: Vec<String>,
 }
 
+/// A start that has failed as "not configured" keeps a service off all nodes until it is cleared.
+#[derive(Clone, Debug, Default)]
+pub struct WayBack {
+    /// To be written first. They keep each service off the node on which it would fail in the same way again.
+    pub bans: Vec<Operation>,
+    pub cleanups: Vec<Request>,
+    /// Clauses about those bans, each after a semicolon.
+    pub note: String,
+}
+
 impl Observation<'_> {
     /// The instances in a resource.
     pub fn instances_of(&self, id: &str) -> impl Iterator<Item = &Instance> {
@@ -126,16 +139,29 @@ impl Observation<'_> {
         Some(new.description.clone())
     }
 
-    /// The cleanup without which a service of the `baseline` could not return to its node after a drain.
-    pub fn cleanup_after_drain(&self, baseline: &Redundancy) -> Option<Request> {
+    /// What the services of the `baseline` need in order to return after the drain of a node.
+    pub fn way_back(&self, baseline: &Redundancy, drained: &str) -> WayBack {
         let was_running =
             |failure: &FailedOperation| failure.lineage.iter().any(|id| baseline.running(id) > 0);
-        let failure =
-            self.failures.iter().find(|failure| failure.is_fatal && was_running(failure))?;
-        Some(Request::ForgetResource {
-            node: Some(failure.node.clone()),
-            resource: Some(failure.resource.clone()),
-        })
+        let cib = &self.facts.cib;
+
+        let mut way = WayBack::default();
+        for failure in self.failures.iter().filter(|one| one.is_fatal && was_running(one)) {
+            let FailedOperation { resource, node, lineage, .. } = failure;
+            way.cleanups.push(Request::ForgetResource {
+                node: Some(node.clone()),
+                resource: Some(resource.clone()),
+            });
+
+            let Some(id) = lineage.first().filter(|_| node != drained) else { continue };
+            let id = edit::outermost(cib, id);
+            way.bans.push(edit::ban(id, node, "Started"));
+            way.note += &format!(
+                "; {id} is now banned from {node}, where it is not configured: repair that, and run {}",
+                command!("systole resource clear {}", id)
+            );
+        }
+        way
     }
 
     /// Describes a service of the `baseline` that is down, and that the cluster will not bring back by itself.

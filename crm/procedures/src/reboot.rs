@@ -82,8 +82,8 @@ pub struct Observation {
     pub objection: Option<String>,
     /// A service that is down, and that the cluster will not bring back while the node is in standby.
     pub lost: Option<String>,
-    /// To be sent after a failed drain has been undone.
-    pub cleanup: Option<crm_api::Request>,
+    /// For the undoing of a failed drain.
+    pub way_back: crate::observation::WayBack,
     /// The result of this phase's action, if this process has executed it.
     pub outcome: Option<Result<(), String>>,
 }
@@ -100,7 +100,7 @@ pub enum Step {
     /// Replace the record, and run the command if that write succeeds.
     RunCommand(Box<Reboot>),
     RebootHost,
-    /// Replace the record, end the standby in the same write, and then send [`Observation::cleanup`].
+    /// Replace the record, end the standby in the same write, and take [`Observation::way_back`].
     UndoDrain(Box<Reboot>),
     /// Delete the record.
     Finish,
@@ -271,7 +271,8 @@ impl Reboot {
         let failed = Reboot { failure: Some(reason), ..self.clone() };
         match self.phase {
             Phase::Draining if self.end_standby(seen).is_some() => {
-                Step::UndoDrain(Box::new(Reboot { phase: Phase::Checking, ..failed }))
+                let failure = failed.failure.clone().map(|reason| reason + &seen.way_back.note);
+                Step::UndoDrain(Box::new(Reboot { phase: Phase::Checking, failure, ..failed }))
             }
             Phase::Draining => save(Reboot { phase: Phase::Checking, ..failed }, None),
             _ => save(failed, None),

@@ -153,13 +153,13 @@ pub struct Action {
     pub disruption: Option<Disruption>,
     /// Written together with the record.
     pub edit: Operation,
-    /// Sent at most once, after that write. Its response is ignored: the next step observes the effect.
-    pub request: Option<Request>,
+    /// Sent at most once, after that write. Their responses are ignored: the next step observes the effect.
+    pub requests: Vec<Request>,
 }
 
 impl Action {
     pub fn new(note: impl Into<String>) -> Action {
-        Action { note: note.into(), disruption: None, edit: NOTHING, request: None }
+        Action { note: note.into(), disruption: None, edit: NOTHING, requests: Vec::new() }
     }
 
     pub fn edit(self, edit: Operation) -> Action {
@@ -171,7 +171,7 @@ impl Action {
     }
 
     pub fn request(self, request: Request) -> Action {
-        Action { request: Some(request), ..self }
+        Action { requests: vec![request], ..self }
     }
 
     pub fn disrupts(self, disruption: Disruption) -> Action {

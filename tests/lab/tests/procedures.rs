@@ -7,9 +7,9 @@ use crate::operator::schema::Schema;
 /// An agent that finds its configuration missing only when it starts.
 const PICKY: &str = "#!/bin/sh
 case $1 in
-    start) test -e /run/app.conf || exit 6; touch /run/app;;
-    stop) rm -f /run/app;;
-    monitor) test -e /run/app || exit 7;;
+    start) test -e /run/app.conf || exit 6; touch /run/$OCF_RESOURCE_INSTANCE;;
+    stop) rm -f /run/$OCF_RESOURCE_INSTANCE;;
+    monitor) test -e /run/$OCF_RESOURCE_INSTANCE || exit 7;;
 esac";
 
 fn runs(cluster: &Cluster, id: &str) -> bool {
@@ -83,16 +83,19 @@ fn a_drain_that_loses_a_service_is_undone() {
     for node in ["node1", "node2"] {
         cluster.sh(node, &format!("cat >{path} <<'END'\n{PICKY}\nEND\nchmod +x {path}")).unwrap();
     }
-    cluster.must(
-        "node1",
-        "resource create app ocf:systole:picky meta readiness-check=basic --disabled --force",
-    );
-    cluster.must("node1", "constraint location app prefers node1=50");
-    cluster.must("node1", "resource enable app --wait=60");
+    for id in ["app", "second"] {
+        let create = "ocf:systole:picky meta readiness-check=basic resource-stickiness=100 --disabled --force";
+        cluster.must("node1", &format!("resource create {id} {create}"));
+        cluster.must("node1", &format!("constraint location {id} prefers node1=50"));
+        cluster.must("node1", &format!("resource enable {id} --wait=60"));
+    }
+    // Only its stickiness has kept it on node1.
+    cluster.must("node1", "constraint location second prefers node2=80");
 
     let failed = cluster.must_fail("node2", "node reboot node1 --yes --run false");
     assert!(failed.contains("without it, app is not running"), "{failed}");
-    cluster.wait("it runs again", || runs(&cluster, "app"));
+    assert!(failed.contains("second is now banned from node2"), "{failed}");
+    cluster.wait("both run again", || runs(&cluster, "app") && runs(&cluster, "second"));
 
     // The failed reboot does not block the repair.
     cluster.must("node2", "resource restart app");

@@ -130,7 +130,7 @@ impl Dc {
             for write in round.writes {
                 self.facts.cib = Arc::new(edit::after(&self.facts.cib, &write.operation).unwrap());
                 reload(&mut self.facts);
-                self.requests.extend(write.request);
+                self.requests.extend(write.requests);
             }
         }
         registry::all(workloads_list::ALL, &self.facts.cib, NOW).remove(0)

@@ -39,7 +39,7 @@ pub(super) struct Procedures {
 /// A step whose write has not been acknowledged yet.
 pub(super) struct PendingStep {
     progress: Progress,
-    request: Option<Request>,
+    requests: Vec<Request>,
     is_undo_step: bool,
 }
 
@@ -166,7 +166,7 @@ impl Node {
             return;
         }
         self.procedures.timers = timers;
-        for Write { progress, operation, request, is_undo_step } in writes {
+        for Write { progress, operation, requests, is_undo_step } in writes {
             // The history attributes each step to the user who began the procedure.
             let user = progress.user.clone().unwrap_or_default();
             let who = Requester {
@@ -174,7 +174,7 @@ impl Node {
                 command: progress.title.clone(),
                 ..cib::internal(cib::CONTROLLER)
             };
-            let step = Box::new(PendingStep { progress, request, is_undo_step });
+            let step = Box::new(PendingStep { progress, requests, is_undo_step });
             self.submit_to_store(now, Originator::Step(step), who, operation, true);
         }
     }
@@ -205,7 +205,9 @@ impl Node {
             }
         }
 
-        let Some(request) = step.request else { return };
+        if step.requests.is_empty() {
+            return;
+        }
         if let Some(timer) = self.procedures.timers.get_mut(&step.progress.id) {
             timer.note_request(step.progress.steps);
         }
@@ -214,7 +216,9 @@ impl Node {
             command: step.progress.title,
             ..cib::internal("systole")
         };
-        self.permitted(now, OWN_CLIENT, who, request);
+        for request in step.requests {
+            self.permitted(now, OWN_CLIENT, who.clone(), request);
+        }
     }
 
     fn back_off(&mut self, now: Instant) {

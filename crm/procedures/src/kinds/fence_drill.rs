@@ -18,7 +18,7 @@ use super::{Stored, write};
 use crate::claims::Claims;
 use crate::edit::{self, NOTHING};
 use crate::guard::Disruption;
-use crate::observation::Observation;
+use crate::observation::{Observation, WayBack};
 use crate::redundancy::Redundancy;
 use crate::step::{Action, Age, Cause, Failure, Kind, Step};
 
@@ -298,9 +298,10 @@ impl FenceDrill {
         }
         self.phase = Phase::Released { was_fenced: self.phase != Phase::Draining };
 
-        let action = Action::new(format!("Returning {} to its previous state", self.node))
-            .edit(edit::all(edits));
-        Action { request: seen.cleanup_after_drain(&self.baseline), ..action }.into()
+        let WayBack { bans, cleanups, note } = seen.way_back(&self.baseline, &self.node);
+        let action = Action::new(format!("Returning {} to its previous state{note}", self.node))
+            .edit(edit::all(edits.into_iter().chain(bans)));
+        Action { requests: cleanups, ..action }.into()
     }
 }
 

@@ -35,7 +35,7 @@ impl Reboot {
             obstacle: listed(&obstacles),
             objection: listed(&objections),
             lost: seen.lost_service(&self.baseline),
-            cleanup: seen.cleanup_after_drain(&self.baseline),
+            way_back: seen.way_back(&self.baseline, &self.node),
             ..Observation::default()
         };
 
@@ -46,6 +46,12 @@ impl Reboot {
             observation.remaining = Some(format!("{id} is still on {}", self.node));
         }
         observation
+    }
+
+    /// The write for [`Step::UndoDrain`](super::Step::UndoDrain). The cleanups follow it.
+    pub fn undo_drain(&self, cib: &Doc, next: Reboot, seen: &Observation) -> Operation {
+        let bans = seen.way_back.bans.iter().cloned();
+        edit::all(bans.chain([self.save(cib, next, Some(false))]))
     }
 
     /// The write for [`Step::Save`](super::Step::Save), based on the observed CIB.

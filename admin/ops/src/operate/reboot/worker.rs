@@ -91,8 +91,8 @@ impl Worker<'_> {
                 })?;
             }
             Step::UndoDrain(next) => {
-                cluster.write(reboot.save(&facts.cib, *next, Some(false)))?;
-                if let Some(cleanup) = seen.cleanup {
+                cluster.write(reboot.undo_drain(&facts.cib, *next, &seen))?;
+                for cleanup in seen.way_back.cleanups {
                     cluster.ask(cleanup)?;
                 }
             }

@@ -35,13 +35,13 @@ pub(super) fn run(
 
         let facts = facts::read(cluster)?;
         let now = membership_base::Instant(0) + began.elapsed();
-        let (next, edit, request) = match engine::advance(
+        let (next, edit, requests) = match engine::advance(
             &record,
             &crm_health::guard::observe(workloads_list::ALL, &facts),
             &mut timer,
             now,
         ) {
-            Decision::Continue { record, edit, request } => (*record, edit, request),
+            Decision::Continue { record, edit, requests } => (*record, edit, requests),
             Decision::End(result) => return Ok(*result),
             Decision::Wait => {
                 std::thread::sleep(POLL_INTERVAL);
@@ -63,9 +63,7 @@ pub(super) fn run(
         follower.report(&before, &record.progress(), policy);
 
         timer.note_request(record.steps);
-        if let Some(request) = request
-            && let Err(error) = cluster.ask(request)
-        {
+        if let Err(error) = requests.into_iter().try_for_each(|one| cluster.ask(one).map(drop)) {
             record.failure.get_or_insert(Cause::Failed.because(format!("{error:#}")));
         }
     }

@@ -72,16 +72,8 @@ pub(super) fn lasting_ban(
     let cib = &seen.facts.cib;
     edit::resource(cib, &resource.id)?;
 
-    let id = cib_model::moves::ban_id(&resource.id, node);
     let role = if resource.is_promoted { promoted_role(cib) } else { "Started" };
-    let attributes = [
-        ("id", &*id),
-        ("rsc", &resource.id),
-        ("role", role),
-        ("node", node),
-        ("score", "-INFINITY"),
-    ];
-    Some(edit::modify("constraints", &Doc::with_attrs("rsc_location", &attributes), true))
+    Some(edit::ban(&resource.id, node, role))
 }
 
 fn promoted_role(cib: &Doc) -> &'static str {

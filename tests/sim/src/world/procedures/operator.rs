@@ -244,8 +244,8 @@ impl Trial {
             }
             Step::UndoDrain(next) => {
                 self.world.trace(|| next.describe(seen.now_s));
-                self.write(id, reboot.save(&facts.cib, *next, Some(false)));
-                if let Some(cleanup) = seen.cleanup {
+                self.write(id, reboot.undo_drain(&facts.cib, *next, &seen));
+                for cleanup in seen.way_back.cleanups {
                     self.ask(id, cleanup);
                 }
             }
