@@ -304,6 +304,11 @@ impl Controller {
         &self.cluster.absences
     }
 
+    /// Takes the outages that the previous daemon knew. Call it before the first view.
+    pub fn continue_absences(&mut self, absences: Vec<Absence>) {
+        self.cluster.absences = absences;
+    }
+
     /// The names of members whose shutdown is blocked, each with the reason.
     pub fn blocked_shutdown_nodes(&self) -> Vec<(String, String)> {
         let named =

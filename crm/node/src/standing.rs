@@ -12,6 +12,9 @@ pub struct LastStanding {
     pub(crate) cluster: String,
     /// The other nodes, each with whether it was known to be down.
     pub(crate) others: BTreeMap<NodeId, bool>,
+    /// Their outages, which no other node can tell the next daemon.
+    #[serde(default)]
+    pub(crate) absences: Vec<crm_history::Absence>,
 }
 
 /// How the previous daemon of this boot has ended.

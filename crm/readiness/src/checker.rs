@@ -135,6 +135,12 @@ impl Checker {
         self.note_changed_records(now);
     }
 
+    /// Call with the records that another member has sent.
+    pub fn copy_failures(&mut self, now: Instant, member: &str, sent: &Records) {
+        self.evidence.copy_failures(member, sent);
+        self.note_changed_records(now);
+    }
+
     /// Call with each entry of `unserved` in a drill report of release 0.6.0.
     pub fn adopt_unserved(&mut self, now: Instant, node: &str, resource: &str) {
         self.evidence.adopt_unserved(node, resource);

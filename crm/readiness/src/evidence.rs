@@ -96,7 +96,8 @@ pub struct DrillFinding {
     pub finding: Finding,
 }
 
-/// By node and resource. Besides itself, a member has the remote nodes that it has been connected to.
+/// By node and resource. Besides itself, a member has the remote nodes that it has been connected to, and the failures
+/// of the other members, which count while those are offline.
 pub type Records = BTreeMap<String, BTreeMap<String, Record>>;
 
 /// A node and a resource.
@@ -257,6 +258,18 @@ impl EvidenceLog {
                 record.finding = found.finding.clone();
                 self.has_changed = true;
             }
+        }
+    }
+
+    /// Keeps the failures among the records that another member has sent about itself.
+    pub(crate) fn copy_failures(&mut self, member: &str, sent: &Records) {
+        let mut failures = sent.get(member).cloned().unwrap_or_default();
+        failures.retain(|_, record| record.failure().is_some());
+
+        let former = self.records.remove(member).unwrap_or_default();
+        self.has_changed |= former != failures;
+        if !failures.is_empty() {
+            self.records.insert(member.to_owned(), failures);
         }
     }
 

@@ -146,6 +146,10 @@ fn a_service_that_dies_after_its_start_fails_the_drill_and_stays_on_record() {
     wait_for_forecast(&cluster, "app", "unknown", None);
     wait_for_forecast(&cluster, "other", "recovered", Some("started"));
     assert!(said(&cluster, "check").contains("failed soon after its start on node2"));
+
+    cluster.must("node2", "cluster stop");
+    cluster.wait_says("node1", "quorum status", "1 of 2 votes");
+    assert!(said(&cluster, "drill report").contains("Not yet cleared: app failed"));
 }
 
 #[test]

@@ -114,6 +114,24 @@ fn a_witness_is_set_up_with_a_token_and_remembers_the_last_node() {
 
 #[test]
 #[ignore = "needs root and packages"]
+fn the_last_node_knows_since_when_it_is_alone_after_a_restart_of_its_daemon() {
+    let (cluster, _watch) = start("alone-since");
+    let absence = || {
+        let status = cluster.json("node2", "status").ok()?;
+        Some(status["nodes"][0]["absence"].clone()).filter(|away| away["fenced_ms"].is_u64())
+    };
+    cluster.power_off("node1").unwrap();
+    cluster.wait("node1 is fenced", || absence().is_some());
+    let before = absence().unwrap();
+
+    cluster.kill_daemon("node2");
+    cluster.start_daemon("node2");
+    cluster.wait_says("node2", "status", "DC node2");
+    assert_eq!(absence(), Some(before));
+}
+
+#[test]
+#[ignore = "needs root and packages"]
 fn nodes_that_reboot_quickly_do_not_wait_for_their_old_connections_to_the_witness() {
     let cluster = Cluster::start_lab(Cluster::lab("witness-reboot", 2).build().unwrap());
     cluster.set_up_witness().unwrap();

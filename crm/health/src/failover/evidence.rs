@@ -53,8 +53,9 @@ pub(crate) fn records<'a>(
 ) -> impl Iterator<Item = &'a Record> {
     let host = &view.nodes[node];
 
-    // Any member may have run the starts of a remote node.
-    let is_keeper = move |member: &str| host.sort != NodeSort::Cluster || member == &*host.name;
+    // Any member may have run the starts of a remote node, and each has a copy of an absent member's failures.
+    let keeps_own = host.sort == NodeSort::Cluster && results.contains_key(&*host.name);
+    let is_keeper = move |member: &str| !keeps_own || member == &*host.name;
     let keepers = results.iter().filter(move |(member, _)| is_keeper(member));
     keepers.filter_map(move |(_, own)| own.records.as_ref()?.get(&*host.name)?.get(id))
 }

@@ -33,6 +33,7 @@ impl Node {
     pub fn with_last_standing(mut self, kept: Option<(LastStanding, Restart)>) -> Node {
         if let Some(kept) = kept.and_then(|(kept, restart)| self.still_valid(kept, restart)) {
             self.effects.push_back(Effect::KeepLastStanding(Some(kept.clone())));
+            self.controller.continue_absences(kept.absences.clone());
             self.last_standing = Memory::Inherited(kept);
         }
         self
@@ -113,8 +114,10 @@ impl Node {
 
         let down = self.controller.down();
         let others = self.other_full_nodes().map(|node| (node, down.contains(&node))).collect();
-        if !matches!(&self.last_standing, Memory::Own(kept) if kept.others == others) {
-            let record = LastStanding { cluster: self.setup.cluster.clone(), others };
+        let absences = self.controller.absences().iter().filter(|away| away.back_ms.is_none());
+        let cluster = self.setup.cluster.clone();
+        let record = LastStanding { cluster, others, absences: absences.cloned().collect() };
+        if !matches!(&self.last_standing, Memory::Own(kept) if *kept == record) {
             self.last_standing = Memory::Own(record.clone());
             self.effects.push_back(Effect::KeepLastStanding(Some(record)));
         }

@@ -72,6 +72,13 @@ impl Node {
                 self.fencer.handle(now, crm_fencer::Input::Recheck);
                 self.servers_input(now, crm_servers::Input::Recheck);
             }
+            crm_readiness::Message::Records(sent) if sender != self.setup.local => {
+                if let (Some(checker), Some(member)) =
+                    (&mut self.readiness, self.setup.nodes.get(&sender))
+                {
+                    checker.copy_failures(now, member, sent);
+                }
+            }
             // The repair of one node, as after a failed start, says nothing about the files of the others.
             crm_readiness::Message::Repaired { node: None, resource: Some(id) } => {
                 self.servers_input(now, crm_servers::Input::Accept(id.clone()));
