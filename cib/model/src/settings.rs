@@ -430,6 +430,7 @@ impl<'a> Place<'a> {
                     }
                     found.causes.insert(text, why);
                 }
+                return;
             }
             _ => {}
         }

@@ -58,9 +58,13 @@ pub(crate) fn may_have_vips(cib: &Doc) -> bool {
 }
 
 /// The addresses, with their parameters on this node. An unmanaged one has that meta-attribute too.
-pub(crate) fn configured(cib: &Arc<Doc>, node: &str) -> Vec<(String, Vec<(String, String)>)> {
+pub(crate) fn configured(
+    cib: &Arc<Doc>,
+    read: fn(&Arc<Doc>, Time) -> Arc<Model>,
+    node: &str,
+) -> Vec<(String, Vec<(String, String)>)> {
     let now = Time::from_epoch(i64::try_from(wall_ms() / 1000).unwrap_or(i64::MAX));
-    let model = Model::from_doc(cib, now);
+    let model = read(cib, now);
     let mut attrs = Attrs::new();
     attrs.set("#uname", node);
     let kind = match cib_model::remote_nodes(cib.root()).find(|remote| remote.name == node) {
@@ -129,7 +133,10 @@ mod tests {
                 ("anycast".to_owned(), Vec::new()),
                 ("vip".to_owned(), vec![("nic".to_owned(), nic.to_owned())]),
             ];
-            assert_eq!(configured(&cib, node), expected);
+            assert_eq!(
+                configured(&cib, |cib, now| Model::from_doc(cib, now).into(), node),
+                expected
+            );
         }
     }
 }

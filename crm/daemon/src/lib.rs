@@ -17,6 +17,7 @@ mod expiries;
 mod heartbeat;
 mod host_query;
 mod ipc;
+mod models;
 mod planner;
 mod remote_nodes;
 mod remoted;

@@ -5,6 +5,7 @@
 //! off the nodes that are not ready.
 
 mod evidence;
+mod outsiders;
 mod prerequisites;
 mod preview;
 pub mod promotion;
@@ -15,21 +16,21 @@ mod survey;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cib_model::{Model, Time};
-use cib_xml::Doc;
+use cib_model::Model;
 use crm_readiness::{Check, Results};
 use crm_scheduler::overview::overview;
 
 pub use evidence::{Evidence, definition};
 pub(crate) use evidence::{describe, records};
+pub use outsiders::risks as risks_of_outsiders;
 pub use preview::doubtful_starts;
 pub(crate) use requirements::is_container;
 pub(crate) use survey::recorded;
 pub use survey::{Ban, Candidate, PublishedAddress, Survey};
 
 /// The distinct checks that a member has to run.
-pub fn checks(cib: &Arc<Doc>, now: Time, node: &str) -> Vec<Check> {
-    let view = overview(Arc::new(Model::from_doc(cib, now)), now);
+pub fn checks(model: &Arc<Model>, node: &str) -> Vec<Check> {
+    let view = overview(Arc::clone(model), model.now);
     let node = view.nodes.iter().position(|known| *known.name == *node);
     let all = node.map_or_else(Vec::new, |node| Survey::new(&view, &Results::new()).checks(node));
 

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cib_model::{Model, Time};
+use cib_model::Model;
 use cib_xml::Doc;
 use common_text::command;
 use crm_api::faults::{LINK_DOWN, SMALL_MTU};
@@ -27,11 +27,11 @@ const STANDARD_MTU: u32 = 1500;
 /// The servers of a CIB, as one node has to see them, and the ports that it needs for all its services.
 pub fn with_servers(
     workloads: Workloads,
-    cib: &Arc<Doc>,
-    now: Time,
+    cib: &Doc,
+    model: &Arc<Model>,
     node: &str,
 ) -> (Vec<Server>, Vec<Need>) {
-    let view = overview(Arc::new(Model::from_doc(cib, now)), now);
+    let view = overview(Arc::clone(model), model.now);
     let node = view.nodes.iter().position(|known| *known.name == *node);
 
     let servers = servers::all(cib, &view, node);

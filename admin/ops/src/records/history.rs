@@ -25,6 +25,7 @@ pub struct Context {
     pub incidents: Vec<Incident>,
     pub cib: Option<Doc>,
     events: Vec<Event>,
+    owned: diff::OwnedByAgents,
 }
 
 /// An incident with its entries, or a single entry.
@@ -51,12 +52,13 @@ impl Context {
             events => events?,
         };
         let cib = cluster.cib()?;
-        Ok(Context { incidents: incident::of(&events, &cib), cib: Some(cib), events })
+        let incidents = incident::of(&events, &cib);
+        Ok(Context { incidents, cib: Some(cib), events, ..Context::default() })
     }
 
     /// Whether a change only affects state that resource agents own.
     pub fn is_agent_state(&self, change: &Change) -> bool {
-        self.cib.as_ref().is_some_and(|cib| diff::is_agent_state(change, cib))
+        self.cib.as_ref().is_some_and(|cib| diff::is_agent_state(change, cib, &self.owned))
     }
 
     /// Whether the cluster has made a change by itself, or as a step of what a person has asked for.

@@ -33,8 +33,11 @@ pub fn of_record(change: &Change, cib: Option<&Doc>) -> Option<Vec<String>> {
     Some(describe(&parse(change.patch.as_deref())?, parse(change.reverse.as_deref()).as_ref(), cib))
 }
 
-/// Whether a recorded change only affects state that resource agents own according to `cib`.
-pub fn is_agent_state(change: &Change, cib: &Doc) -> bool {
+pub type OwnedByAgents = std::sync::OnceLock<std::collections::BTreeSet<(Kind, String)>>;
+
+/// Whether a recorded change only affects state that resource agents own according to `cib`. `owned` keeps
+/// that state for further calls with the same CIB.
+pub fn is_agent_state(change: &Change, cib: &Doc, owned: &OwnedByAgents) -> bool {
     let patches: Vec<Doc> = [&change.patch, &change.reverse]
         .into_iter()
         .filter_map(|xml| parse(xml.as_deref()))
@@ -63,8 +66,15 @@ pub fn is_agent_state(change: &Change, cib: &Doc) -> bool {
             _ => return false,
         }
     }
-    let owned = agent_state::owned(&[cib]);
-    !items.is_empty() && items.iter().all(|item| owned.contains(item))
+
+    let find_owned = || {
+        let all = agent_state::owned(&[cib]).into_iter();
+        all.map(|(kind, name)| (kind, name.to_owned())).collect()
+    };
+    let is_owned = |(kind, name): &(Kind, &str)| {
+        owned.get_or_init(find_owned).contains(&(*kind, (*name).to_owned()))
+    };
+    !items.is_empty() && items.iter().all(is_owned)
 }
 
 /// Whether a recorded change only advances a procedure. One that begins it is the user's.
@@ -330,7 +340,7 @@ mod tests {
             [("LATEST", "DISCONNECT", true), ("rack=1", "rack=2", false), ("ip=1", "ip=2", false)]
         {
             let (change, new) = change(from, to);
-            assert_eq!(is_agent_state(&change, &new), expected, "{to}");
+            assert_eq!(is_agent_state(&change, &new, &OwnedByAgents::new()), expected, "{to}");
         }
     }
 }

@@ -34,15 +34,8 @@ pub fn add_objections(
     before: &Doc,
     after: &Doc,
 ) -> anyhow::Result<()> {
-    let is_same = |section: &str| match (
-        cib_model::section(before.root(), section),
-        cib_model::section(after.root(), section),
-    ) {
-        (Some(old), Some(new)) => old.is_written_as(new),
-        (old, new) => old.is_none() && new.is_none(),
-    };
     let may_cause_probes =
-        !is_same("resources") || (probes::restricts_discovery(before) && !is_same("constraints"));
+        !has_same("resources", before, after) || probes::may_discover_more(before, after);
     if !cluster.is_live() || !may_cause_probes || !review.refusals.is_empty() {
         return Ok(());
     }
@@ -63,6 +56,13 @@ pub fn add_objections(
         review.warnings.push(Finding::new(Class::Doubtful, what).on(&node));
     }
     Ok(())
+}
+
+fn has_same(section: &str, before: &Doc, after: &Doc) -> bool {
+    match (cib_model::section(before.root(), section), cib_model::section(after.root(), section)) {
+        (Some(old), Some(new)) => old.is_written_as(new),
+        (old, new) => old.is_none() && new.is_none(),
+    }
 }
 
 fn resources_of(cib: &Doc) -> Option<Node<'_>> {

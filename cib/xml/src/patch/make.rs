@@ -8,6 +8,8 @@ use crate::arena::Kind;
 use crate::tree::{Doc, Node, NodeId};
 use crate::xpath::{path_of, push_component};
 
+const LONG_LIST_MIN: usize = 8;
+
 /// Whether the order of an element's attributes matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Positions {
@@ -130,12 +132,15 @@ impl Marks {
         let new_children: Vec<Node<'_>> =
             new.all_children().filter(|c| c.kind() != Kind::Text).collect();
         let matches = pair(&old_children, &new_children);
+        let is_long = old_children.len() >= LONG_LIST_MIN;
         let mut changed = false;
         // Old siblings that positions no longer include, ascending.
         let mut skipped: Vec<usize> = Vec::new();
         let place = |skipped: &[usize], ix: usize| ix - skipped.partition_point(|s| *s < ix);
         for (ix, child) in old_children.iter().enumerate() {
             match matches.of_old[ix] {
+                // Nearly all entries of a long list are unchanged, which is quicker to see than to find differences.
+                Some(at) if is_long && child.is_written_as(new_children[at]) => {}
                 Some(at) if child.is_element() => {
                     changed |= self.compare(*child, new_children[at], path);
                 }

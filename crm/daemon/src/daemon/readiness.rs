@@ -8,6 +8,7 @@ use crm_runner::{Inputs, KillHandles, tasks};
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 
+use crate::models;
 use crate::remote_nodes::RemoteNodes;
 
 pub(super) struct ReadinessJobs {
@@ -27,7 +28,8 @@ impl ReadinessJobs {
             ReadinessJob::List { cib, now, node } => {
                 spawn_blocking(move || {
                     // A panic is logged, and leaves the node's readiness unknown.
-                    let checks = panics::contain(|| crm_health::failover::checks(&cib, now, &node));
+                    let list = || crm_health::failover::checks(&models::read(&cib, now), &node);
+                    let checks = panics::contain(list);
                     inputs.send_from_thread(Input::ChecksListed(checks.unwrap_or_default()));
                 });
             }

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 
+use crm_health::paths::with_servers;
 use crm_logging::panics;
 use crm_node::{Input, PathsInput, ServersJob};
 use crm_readiness::paths::Need;
@@ -12,6 +13,7 @@ use crm_servers::Comparisons;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
+use crate::models;
 use crate::storage::latest::LatestFile;
 
 const FILE: &str = "systole/compared-files.json";
@@ -54,7 +56,7 @@ impl ServersDriver {
                 let (jobs, inputs) = (self.jobs.clone(), self.inputs.clone());
                 spawn_blocking(move || {
                     // A panic is logged, and leaves the servers unchecked.
-                    let list = || crm_health::paths::with_servers(workloads, &cib, now, &node);
+                    let list = || with_servers(workloads, &cib, &models::read(&cib, now), &node);
                     let listed = panics::contain(list);
                     if let Ok((servers, _)) = &listed {
                         jobs.keep_only(servers);

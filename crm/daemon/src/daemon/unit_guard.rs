@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use cib_model::{Model, Time};
+use cib_model::Time;
 use crm_host::guard::{Guards, REMOVAL, files};
 use crm_logging::panics;
 use crm_node::Node;
@@ -83,7 +83,8 @@ impl UnitGuard {
         let maintenance = self.maintenance.clone();
         self.reading = Some(spawn_blocking(move || {
             let now = Time::from_epoch((wall_ms() / 1000).cast_signed());
-            let decide = || Guards::of(&Model::from_doc(&cib, now), &name, maintenance.as_deref());
+            let decide =
+                || Guards::of(&crate::models::read(&cib, now), &name, maintenance.as_deref());
             // A panic is logged, and leaves the guards unchanged.
             if let Ok(guards) = panics::contain(decide) {
                 crm_runner::configure_guards(guards);

@@ -72,7 +72,8 @@ impl Vips {
         let (watcher, cib, name) = (watcher.clone(), node.snapshot(), node.name().to_owned());
         self.reading = Some(tokio::task::spawn_blocking(move || {
             // A panic is logged and leaves the watcher unchanged.
-            if let Ok(resources) = panics::contain(|| configured(&cib, &name)) {
+            if let Ok(resources) = panics::contain(|| configured(&cib, crate::models::read, &name))
+            {
                 watcher.configure(resources);
             }
         }));

@@ -112,7 +112,8 @@ impl Reporter {
         let configuration =
             query(client, Operation::Query { target, no_children: false, paths: false })?;
         let cib = Arc::new(Doc::parse(&format!("<cib>{configuration}</cib>"))?);
-        self.watcher.configure(configured(&cib, &self.node));
+        let read = |cib: &Arc<Doc>, now| Arc::new(cib_model::Model::from_doc(cib, now));
+        self.watcher.configure(configured(&cib, read, &self.node));
         self.version = Some(version);
         Ok(())
     }

@@ -46,6 +46,9 @@ pub(super) fn of(cluster: &ClusterState, survey: &Survey<'_>) -> Vec<Members> {
         }
     }
 
+    let mut switching = cluster.workloads.services(&cluster.cib);
+    switching.retain(|(_, workload)| workload.has_switchover());
+
     let mut units = Vec::new();
     for together in tied(view, &tops.keys().copied().collect()) {
         let services = Vec::from_iter(together.iter().flat_map(|top| tops[top].0.iter().copied()));
@@ -64,11 +67,10 @@ pub(super) fn of(cluster: &ClusterState, survey: &Survey<'_>) -> Vec<Members> {
             continue;
         }
 
-        let switching = cluster.workloads.services(&cluster.cib).into_iter();
-        let mut switching = switching.filter(|(_, workload)| workload.has_switchover());
         let switches = switching
+            .iter()
             .find(|(id, _)| names.iter().any(|name| name == id))
-            .map(|(id, _)| id.to_owned());
+            .map(|(id, _)| (*id).to_owned());
 
         let placed = |top: &usize| Placed {
             id: view.resources[*top].def.id.to_string(),

@@ -1,6 +1,7 @@
 //! The check before a disruption.
 
-use std::collections::BTreeSet;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -73,10 +74,10 @@ pub fn check_probes(
     is_meant: impl Fn(&str) -> bool,
 ) -> Vec<Objection> {
     let cluster = Checker::new(workloads, facts);
-    let plan = cluster.plan(&cluster.model);
+    let anyway = LazyCell::new(|| cluster.plan(&cluster.model));
 
     let mut found = Vec::new();
-    for (id, description) in migrations::in_flight(&cluster.facts.cib, &plan) {
+    for (id, description) in cluster.migrations(&anyway) {
         if is_meant(base_name(id)) {
             let reason = format!("{description}, and would be shut down if it were probed now");
             found.push(Objection::new(Rule::Migration, reason));
@@ -163,6 +164,15 @@ impl Checker {
             .to_vec()
     }
 
+    /// The migrations in flight. `anyway` is the plan for the present CIB, which most changes do not need.
+    fn migrations<'a>(
+        &'a self,
+        anyway: &'a LazyCell<Vec<Change>, impl FnOnce() -> Vec<Change>>,
+    ) -> BTreeMap<&'a str, String> {
+        let cib = &self.facts.cib;
+        migrations::in_flight(cib, if migrations::are_possible(cib) { anyway } else { &[] })
+    }
+
     fn check_model(&self, after: &Arc<Model>, sequel: Sequel) -> Verdict {
         let mut verdict =
             Verdict { objections: self.check_protections(after), ..Verdict::default() };
@@ -170,17 +180,20 @@ impl Checker {
             return verdict;
         }
 
-        let anyway = self.plan(&self.model);
-        let migrations = migrations::in_flight(&self.facts.cib, &anyway);
+        let anyway = LazyCell::new(|| self.plan(&self.model));
+        let migrations = self.migrations(&anyway);
         if self.services.is_empty() && migrations.is_empty() {
             return verdict;
         }
 
         let planned = self.plan(after);
-        verdict.objections.extend(migrations::objections(&migrations, &anyway, &planned));
+        if !migrations.is_empty() {
+            verdict.objections.extend(migrations::objections(&migrations, &anyway, &planned));
+        }
         for service in &self.services {
             let stopped = stopped_servers(&planned, &service.id);
-            let is_affected = !stopped.is_subset(&stopped_servers(&anyway, &service.id));
+            let is_affected =
+                !stopped.is_empty() && !stopped.is_subset(&stopped_servers(&anyway, &service.id));
             let replaces_primary = ends_term(&planned, service) && !ends_term(&anyway, service);
 
             // Whoever stops all servers means to stop the service, but a restart is not meant to destroy anything.

@@ -82,7 +82,8 @@ impl World {
     pub(super) fn readiness_job(&mut self, host: NodeId, incarnation: u64, job: ReadinessJob) {
         let input = match (job, self.hosts[&host].readiness.clone()) {
             (ReadinessJob::List { cib, now, node }, _) => {
-                Input::ChecksListed(crm_health::failover::checks(&cib, now, &node))
+                let model = cib_model::Model::from_doc(&cib, now).into();
+                Input::ChecksListed(crm_health::failover::checks(&model, &node))
             }
             (ReadinessJob::Run(id, Requirement::Valid { resource, .. }), Some(_))
                 if self.faults.defects.get(&(resource.clone(), host))

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use cib_model::Model;
 use cib_xml::Doc;
 use crm_health::forecast::{Effort, Event, Forecast, Kind, Outcome};
 use crm_health::{ClusterState, failover, services};
@@ -42,13 +43,14 @@ pub(crate) fn of_change(
 /// The cluster once it has come to rest with the configuration in `facts`. No node has run the readiness checks that
 /// are new since `before`. They count as passed, because a deployment first has every node try its containers.
 fn expected_state(before: Doc, facts: &Facts) -> anyhow::Result<ClusterState> {
-    let before = Arc::new(before);
+    let before = Arc::new(Model::from_doc(&Arc::new(before), facts.now));
     let mut facts = Idle::new(Doc::clone(&facts.cib), facts)?.state.facts.clone();
+    let after = Arc::new(Model::from_doc(&facts.cib, facts.now));
 
     for (node, results) in facts.checks.iter_mut().flatten() {
-        let earlier = failover::checks(&before, facts.now, node);
+        let earlier = failover::checks(&before, node);
         let earlier = BTreeSet::from_iter(earlier.iter().map(|check| check.id()));
-        for check in failover::checks(&facts.cib, facts.now, node) {
+        for check in failover::checks(&after, node) {
             if !earlier.contains(&check.id()) {
                 results.verdicts.entry(check.id()).or_insert(Verdict::Passed);
             }

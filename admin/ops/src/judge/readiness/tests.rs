@@ -66,7 +66,7 @@ pub(crate) fn with(cib: &Doc, entries: &str) -> Doc {
 pub(crate) fn checked(cib: &Doc, missing: &[&str]) -> Results {
     let view = view_of(cib.clone());
     let of_node = |node: &str| {
-        let checks = crm_health::failover::checks(&Arc::new(cib.clone()), view.model().now, node);
+        let checks = crm_health::failover::checks(&crate::model_of(cib.clone()).0, node);
         let verdicts = checks.iter().map(|check| {
             let mut own =
                 missing.iter().filter_map(|text| text.strip_prefix(node)?.strip_prefix(':'));
@@ -175,11 +175,7 @@ fn agents_are_called_only_where_that_is_harmless() {
     let calls = |definition: &str, node: &str| {
         let cib =
             cluster(2, &format!("primitive app {definition}\nlocation home app node=n1 score=100"));
-        let checks = crm_health::failover::checks(
-            &Arc::new(cib),
-            cib_model::Time::from_epoch(1_700_000_000),
-            node,
-        );
+        let checks = crm_health::failover::checks(&crate::model_of(cib).0, node);
         checks.iter().any(|check| matches!(check.requirement, Requirement::Valid { .. }))
     };
     assert!(calls("ocf:site:x", "n2") && !calls("ocf:site:x", "n1"));

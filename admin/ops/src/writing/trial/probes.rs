@@ -73,8 +73,24 @@ impl Conclusion {
     }
 }
 
-/// Whether a location constraint keeps some resource from being probed on some node.
-pub(super) fn restricts_discovery(cib: &Doc) -> bool {
+/// Whether a change may lift what keeps some resource from being probed on some node.
+pub(super) fn may_discover_more(before: &Doc, after: &Doc) -> bool {
+    let is_same = |section: &str| super::has_same(section, before, after);
+    restricts_discovery(before)
+        && !(is_same("constraints") && is_same("tags") && nesting(before).eq(nesting(after)))
+}
+
+/// Each resource with its parent and its template, through which constraints reach it.
+fn nesting(cib: &Doc) -> impl Iterator<Item = [Option<&str>; 3]> {
+    let all = cib_model::section(cib.root(), "resources").into_iter().flat_map(Node::descendants);
+    let resources =
+        all.filter(|one| matches!(one.name(), "primitive" | "group" | "clone" | "master"));
+    resources.map(|one| {
+        [one.attr("id"), one.parent().and_then(|parent| parent.attr("id")), one.attr("template")]
+    })
+}
+
+fn restricts_discovery(cib: &Doc) -> bool {
     let all = cib_model::section(cib.root(), "constraints").into_iter().flat_map(Node::children);
     all.filter_map(|one| one.attr("resource-discovery")).any(|value| value != "always")
 }
@@ -113,7 +129,7 @@ fn caused_by_change(before: &Doc, after: &Doc, nodes: &BTreeSet<String>) -> Vec<
     let mut new_agents = agents(after);
     new_agents.retain(|id, agent| old_agents.get(id) != Some(agent));
     let renewed = BTreeSet::from_iter(new_agents.into_keys());
-    let may_discover_more = restricts_discovery(before);
+    let may_discover_more = may_discover_more(before, after);
     if renewed.is_empty() && !may_discover_more {
         return Vec::new();
     }
@@ -206,7 +222,7 @@ pub(super) fn try_new_resources(
     after: &Doc,
     silent: &mut BTreeMap<String, Silence>,
 ) -> anyhow::Result<()> {
-    if agents(before) == agents(after) && !restricts_discovery(before) {
+    if agents(before) == agents(after) && !may_discover_more(before, after) {
         return Ok(());
     }
 
