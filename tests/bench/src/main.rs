@@ -7,6 +7,7 @@
 mod batch;
 mod commands;
 mod config;
+mod connections;
 mod database;
 mod deployments;
 mod failover;
@@ -45,6 +46,8 @@ use clap::Parser;
 enum Verb {
     /// Processor time of everyday commands, by the number of resources. Needs root, curl and resource-agents
     Commands(commands::Args),
+    /// Processor time for the connections of an address that resets them. Needs root and python3
+    Connections(connections::Args),
     /// PostgreSQL write downtime after faults and planned moves, and its idle cost, compared with Patroni. Needs root and postgresql-15
     Database(database::Args),
     /// A database in two rooms: its commits, and the loss of the primary's room. Needs root, postgresql-15 and
@@ -101,6 +104,7 @@ fn main() -> anyhow::Result<()> {
     build_systole()?;
     match verb {
         Verb::Commands(args) => commands::run(&args),
+        Verb::Connections(args) => connections::run(&args),
         Verb::Database(args) => database::run(&args),
         Verb::Rooms(args) => rooms::run(&args),
         Verb::Deployments(args) => deployments::run(&args),

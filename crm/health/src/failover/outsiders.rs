@@ -18,7 +18,7 @@ struct Network {
 }
 
 impl<'a> Survey<'a> {
-    /// A stopped application is left out, because Compose still runs it while a takeover begins.
+    /// A stopped application is left out, because its original containers still run while a takeover begins.
     pub(super) fn outsider_checks(&self, node: usize) -> Vec<Check> {
         let mut applications = BTreeSet::new();
         let mut networks = BTreeSet::new();
@@ -74,8 +74,8 @@ impl<'a> Survey<'a> {
         found
     }
 
-    /// The nodes on which Compose runs containers of an application, each with a description of those.
-    pub(crate) fn started_by_compose(&self) -> Vec<(&'a str, &'a str)> {
+    /// The nodes that run containers of an application outside the cluster, each with their names.
+    pub(crate) fn rival_containers(&self) -> Vec<(&'a str, &'a str)> {
         let all = self.outsiders(|need| matches!(need, Requirement::NoCompose { .. }));
         all.into_iter().filter_map(|(node, found)| Some((node, found?))).collect()
     }

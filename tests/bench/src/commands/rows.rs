@@ -27,6 +27,8 @@ pub(super) const ROWS: &[Row] = &[
     Row::query("config show", "systole config show"),
     Row::preview("node standby --dry-run", "systole node standby node1 --dry-run")
         .beside("crm_simulate --live-check --run --node-down node1"),
+    // The services have no clients, so the drill may be refused after it has been planned.
+    Row { success: "$? == 0 || $? == 10 || $? == 107", ..Row::query("drill --dry-run", "systole drill --dry-run") },
     Row::query("history list", "systole history list"),
     Row::query("incident list", "systole incident list"),
     Row::query("/metrics", SCRAPE),

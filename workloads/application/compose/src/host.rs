@@ -15,7 +15,7 @@ pub struct Host {
     /// The user's `USER:PASSWORD` for the registry of an image. It may add warnings.
     pub login: fn(&str, &mut Vec<String>) -> Option<String>,
     /// Whether the registry of an image refuses that login.
-    pub refuses_login: fn(Engine, &str) -> bool,
+    pub refuses_login: fn(Engine, &str, &str) -> bool,
     pub mounts: fn() -> io::Result<Vec<Mount>>,
 }
 
@@ -23,7 +23,7 @@ impl Host {
     pub const LOCAL: Host = Host {
         is_installed,
         login: logins::find,
-        refuses_login: registry::refuses_login,
+        refuses_login: logins::is_refused,
         mounts: mounts::own,
     };
 }

@@ -15,12 +15,11 @@ pub(super) fn problems(cluster: &ClusterState) -> Vec<Problem> {
 
     let mut found = Vec::new();
     let survey = Survey::new(&cluster.view, results);
-    for (node, containers) in survey.started_by_compose() {
+    for (node, containers) in survey.rival_containers() {
         let cause = format!(
-            "Compose runs containers of an application on {node}, beside the cluster's, and they may serve outdated \
-             data: {containers}"
+            "Containers of an application run on {node} outside the cluster, and may serve outdated data: {containers}"
         );
-        let remedy = Remedy::repair("Stop them there, and disable whatever starts Compose");
+        let remedy = Remedy::repair("Stop them there, and disable whatever starts them");
         found.push(Problem::new(Code::RunsTwice, cause, remedy).on(node));
     }
 

@@ -246,7 +246,7 @@ fn login(
         || (project.cluster.stored_secret)(&service.id, REGISTRY_CREDENTIALS).as_ref()
             != Some(&credentials)
     {
-        if earlier.is_some() && (project.host.refuses_login)(project.engine, image) {
+        if earlier.is_some() && (project.host.refuses_login)(project.engine, image, &credentials) {
             let registry = registry_of(image);
             notes.push(format!(
                 "{registry} refuses your login, so {} keeps the stored one",

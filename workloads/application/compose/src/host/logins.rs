@@ -1,7 +1,10 @@
 //! The registry logins of the user who reads the file, as `podman login` and `docker login` have stored them.
 
+use std::io::Write;
 use std::path::PathBuf;
+use std::process::{Command, Stdio};
 
+use application_workload::engine::Engine;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use resource_agents_agents::container_spec::registry_of;
@@ -20,6 +23,34 @@ fn files() -> Vec<PathBuf> {
         below("HOME", ".docker/config.json"),
     ];
     files.into_iter().flatten().collect()
+}
+
+/// Whether an image's registry says that `USER:PASSWORD` is not valid. False if it cannot be asked.
+pub(crate) fn is_refused(engine: Engine, image: &str, credentials: &str) -> bool {
+    const TIMEOUT_S: &str = "30";
+    /// The words of Podman, and of Docker.
+    const REFUSALS: [&str; 2] = ["invalid username/password", "unauthorized"];
+
+    let try_login = || {
+        let (user, password) = credentials.split_once(':')?;
+        // A login that succeeds is written to a file.
+        let scratch = tempfile::tempdir_in("/run").ok()?;
+        let mut login = Command::new("timeout");
+        login.args([TIMEOUT_S, engine.name(), "login", "--password-stdin"]);
+        login.arg(format!("--username={user}")).arg(registry_of(image));
+        login.env("REGISTRY_AUTH_FILE", scratch.path().join("config.json"));
+        login.env("DOCKER_CONFIG", scratch.path());
+
+        login.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
+        let mut child = common_fs::shortage::spawn(&mut login).ok()?;
+        child.stdin.take()?.write_all(password.as_bytes()).ok()?;
+        common_fs::bounded::wait_with_output(child).ok()
+    };
+
+    try_login().is_some_and(|output| {
+        let errors = String::from_utf8_lossy(&output.stderr).to_lowercase();
+        !output.status.success() && REFUSALS.iter().any(|words| errors.contains(words))
+    })
 }
 
 /// `USER:PASSWORD` for an image's registry.

@@ -1,4 +1,4 @@
-//! Asks a registry about a tag or a login, without pulling: a pull would move the tag on this host too.
+//! Asks a registry whether a tag has moved, without pulling: a pull would move the tag on this host too.
 
 use application_workload::engine::{Engine, Quirks};
 use resource_agents_agents::container_spec::registry_of;
@@ -15,35 +15,15 @@ pub fn has_tag_moved(engine: Engine, pinned: &str) -> Option<bool> {
     let tagged = name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/'));
     let repository = tagged.map_or(name, |(repository, _)| repository);
 
-    let arguments = inspection(engine, name);
+    let mut arguments = vec!["manifest", "inspect"];
+    if Quirks::of(engine).has_insecure_registries_in_daemon && is_insecure(engine, name) {
+        arguments.push("--insecure");
+    }
     let identity_of = |image: &str| {
         let json = ask_within(TIMEOUT_S, engine.name(), &[&arguments[..], &[image]].concat());
         identity(&serde_json::from_str(&json.ok()?).ok()?)
     };
     Some(identity_of(name)? != identity_of(&format!("{repository}@{digest}"))?)
-}
-
-/// Whether the registry of an image says that the user's login is not valid for it.
-pub(super) fn refuses_login(engine: Engine, image: &str) -> bool {
-    const REFUSALS: [&str; 4] = ["unauthorized", "denied", "invalid username", "401"];
-
-    let arguments = [&inspection(engine, image)[..], &[image]].concat();
-    ask_within(TIMEOUT_S, engine.name(), &arguments).is_err_and(|error| {
-        let reason = error.to_string().replace(image, "").to_lowercase();
-        reason.split(|c: char| ":(),".contains(c)).any(|part| {
-            REFUSALS
-                .iter()
-                .any(|words| part.trim_start().starts_with(words) || part.ends_with(words))
-        })
-    })
-}
-
-fn inspection(engine: Engine, image: &str) -> Vec<&'static str> {
-    let mut arguments = vec!["manifest", "inspect"];
-    if Quirks::of(engine).has_insecure_registries_in_daemon && is_insecure(engine, image) {
-        arguments.push("--insecure");
-    }
-    arguments
 }
 
 /// Whether the daemon has been told to accept an image's registry without TLS.
