@@ -31,8 +31,11 @@ impl Status {
         if !new && known(after, then) {
             return false;
         }
-        self[first].after.push(Rel { action: then, flags, graphed: false });
-        self[then].before.push(Rel { action: first, flags, graphed: false });
+
+        // A new relation changes neither action, so their other relations stay settled.
+        let actions = self.actions.edit();
+        actions[first.0 as usize].after.push(Rel { action: then, flags, graphed: false });
+        actions[then.0 as usize].before.push(Rel { action: first, flags, graphed: false });
         true
     }
 }
