@@ -21,6 +21,7 @@ fn a_parameter_that_creation_would_refuse_is_refused_in_every_change() {
 
     for (parameter, reason) in [
         ("bin_dir=/usr/lib/postgresql/99/bin", "on node1, node2: PostgreSQL"),
+        ("config_file=/etc/none.conf", "cannot read config_file /etc/none.conf"),
         ("port=5440", "on node2: port 5440 is in use"),
         ("port=80", "may not listen on port 80"),
         ("settings=work_mem=much", "work_mem"),

@@ -234,6 +234,8 @@ fn only_the_named_subscriber_is_cut_off_and_only_by_force_on_15() {
 
     reboot_all(&db, "--force");
     assert_inbound_is_complete(&db);
+    let logical = "select count(*) from pg_replication_slots where slot_type = 'logical'";
+    super::until_sql(&db, "node1", logical, "0");
     fail_over(&db);
     assert_inbound_is_complete(&db);
 }

@@ -159,17 +159,18 @@ fn is_degraded_during_a_sync(servers: &Servers) {
     servers.run(target, SYNC_AT_FULL_SPEED);
 }
 
-/// The handler's first write fails, as it does while the daemon restarts.
+/// The handler's first write fails, as it does while the daemon restarts. The second is applied, but not acknowledged.
 fn outlasts_a_failed_fence_handler(servers: &Servers, client: &Client) {
     let home = home_of(servers, DIRECTORY);
     let fail_once = r#"mv /usr/sbin/cibadmin /root; ln -s /usr/sbin/systole /run/cibadmin
-        printf '#!/bin/sh\n[ $1 = -C ] && mkdir /run/failed && exit 102\nexec /run/cibadmin "$@"' >/usr/sbin/cibadmin
+        printf '#!/bin/sh\n[ $1 = -C ] && mkdir /run/failed && exit 102\n' >/usr/sbin/cibadmin
+        echo '/run/cibadmin "$@" || exit; [ $1 != -C ] || ! mkdir /run/unanswered || exit 102' >>/usr/sbin/cibadmin
         chmod +x /usr/sbin/cibadmin"#;
     servers.run(home, fail_once);
 
     servers.sh(home, CUT_LINK).unwrap();
     client.wait_for_writes(servers);
-    servers.run(home, "rmdir /run/failed; mv /root/cibadmin /usr/sbin");
+    servers.run(home, "rmdir /run/failed /run/unanswered; mv /root/cibadmin /usr/sbin");
     servers.sh(home, REPAIR_LINK).unwrap();
 }
 
