@@ -29,6 +29,9 @@ pub(crate) struct Args {
     /// Seconds for which the membership must stay stable
     #[arg(long, default_value_t = 60)]
     stay: u64,
+    /// How often the idle cost is measured for that time in each run
+    #[arg(long, default_value_t = 1)]
+    stays: u32,
     /// Number of resources that are monitored every 10 s meanwhile; their agents' time does not count
     #[arg(long, default_value_t = 0)]
     monitors: usize,
@@ -64,7 +67,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
             let result = start(&testbed, &mut report).and_then(|()| {
                 testbed.ignore_shared_load()?;
                 start_monitors(&testbed, args.monitors)?;
-                stay(&testbed, args.stay, &mut report)?;
+                stay(&testbed, args.stay, args.stays, &mut report)?;
                 cut_all(&testbed, &args.cut, &mut report)?;
                 lose_node(&testbed, &testbed.wait_ready()?, &mut report)
             });
@@ -123,8 +126,8 @@ fn measure_idle_cost(testbed: &Testbed, time: Duration, report: &mut Report) -> 
     Ok(())
 }
 
-/// Observes the idle cluster for `seconds`.
-fn stay(testbed: &Testbed, seconds: u64, report: &mut Report) -> anyhow::Result<()> {
+/// Observes the idle cluster `count` times for `seconds`.
+fn stay(testbed: &Testbed, seconds: u64, count: u32, report: &mut Report) -> anyhow::Result<()> {
     let stack = testbed.stack;
     let ring = || {
         let text = testbed.run(&testbed.nodes()[0], &["corosync-quorumtool", "-s"])?;
@@ -135,7 +138,10 @@ fn stay(testbed: &Testbed, seconds: u64, report: &mut Report) -> anyhow::Result<
     let events = events(testbed)?;
     let ring_before = ring()?;
     std::thread::sleep(CALMING_TIME);
-    measure_idle_cost(testbed, Duration::from_secs(seconds), report)?;
+    for _ in 0..count {
+        measure_idle_cost(testbed, Duration::from_secs(seconds), report)?;
+    }
+    let seconds = seconds * u64::from(count);
 
     let changed = u8::from(ring()? != ring_before);
     report.add(stack, &format!("ring changed in {seconds} s (1: yes)"), "", changed.into());

@@ -31,7 +31,8 @@ pub(super) const ROWS: &[Row] = &[
     Row { success: "$? == 0 || $? == 10 || $? == 107", ..Row::query("drill --dry-run", "systole drill --dry-run") },
     Row::query("history list", "systole history list"),
     Row::query("incident list", "systole incident list"),
-    Row::query("/metrics", SCRAPE),
+    // The server caches its answer for a second, so this is not repeated at once.
+    Row::query("/metrics", "sleep 1 && curl -sf http://127.0.0.1:7630/metrics").change(),
     Row::tool("crm_mon -1"),
     Row::tool("cibadmin --query"),
     Row::tool("crm_attribute --name stonith-enabled --query"),
