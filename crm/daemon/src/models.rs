@@ -8,6 +8,7 @@ use cib_model::{Model, ModelCache, Time};
 use cib_xml::Doc;
 use tokio::runtime::Handle;
 
+/// Longer than the delays with which the jobs follow one change. It only saves time: a later job reads the model again.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
 static SHARED: Mutex<Weak<Mutex<ModelCache>>> = Mutex::new(Weak::new());

@@ -153,7 +153,11 @@ impl Observation<'_> {
                 resource: Some(resource.clone()),
             });
 
-            let Some(id) = lineage.first().filter(|_| node != drained) else { continue };
+            // The service has to return to the drained node.
+            if node == drained {
+                continue;
+            }
+            let Some(id) = lineage.first() else { continue };
             let id = edit::outermost(cib, id);
             way.bans.push(edit::ban(id, node, "Started"));
             way.note += &format!(

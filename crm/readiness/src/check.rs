@@ -130,12 +130,18 @@ impl Check {
             }
             Requirement::NoCompose { runtime, applications } => {
                 add(&["no-compose", runtime]);
-                applications.iter().for_each(|name| add(&[name]));
+                for name in applications {
+                    add(&[name]);
+                }
             }
             Requirement::NoOutsider { runtime, networks, own } => {
                 add(&["no-outsider", runtime]);
-                networks.iter().for_each(|name| add(&["network", name]));
-                own.iter().for_each(|name| add(&[name]));
+                for name in networks {
+                    add(&["network", name]);
+                }
+                for name in own {
+                    add(&[name]);
+                }
             }
         }
         CheckId(fingerprint.finish())

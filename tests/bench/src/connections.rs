@@ -84,7 +84,8 @@ fn start(count: u32) -> anyhow::Result<Testbed> {
         testbed.poll("the server listens", is_listening)?;
     }
 
-    let (address, count) = (VIP.to_string(), count.to_string());
+    let address = VIP.to_string();
+    let count = count.to_string();
     testbed.spawn(CLIENT, &["prlimit", &files, "python3", "-c", CLIENTS, &address, &count])?;
     testbed
         .poll("the clients are connected", || testbed.sh(CLIENT, "ls /run/connected").is_ok())?;

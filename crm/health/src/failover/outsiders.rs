@@ -48,8 +48,11 @@ impl<'a> Survey<'a> {
         let mut all = Vec::new();
         for runtime in self.engines_on(node) {
             if !networks.is_empty() {
-                let (runtime, networks, own) = (runtime.clone(), networks.clone(), own.clone());
-                all.push(Requirement::NoOutsider { runtime, networks, own });
+                all.push(Requirement::NoOutsider {
+                    runtime: runtime.clone(),
+                    networks: networks.clone(),
+                    own: own.clone(),
+                });
             }
             all.push(Requirement::NoCompose { runtime, applications: applications.clone() });
         }
@@ -64,7 +67,10 @@ impl<'a> Survey<'a> {
             let Some(results) = self.results.get(name) else { continue };
 
             for check in self.outsider_checks(node) {
-                match results.verdicts.get(&check.id()).filter(|_| is_meant(&check.requirement)) {
+                if !is_meant(&check.requirement) {
+                    continue;
+                }
+                match results.verdicts.get(&check.id()) {
                     Some(Verdict::Failed(reason)) => found.push((name, Some(reason.as_str()))),
                     Some(_) => found.push((name, None)),
                     None => {}

@@ -63,8 +63,11 @@ pub(super) fn run(
         follower.report(&before, &record.progress(), policy);
 
         timer.note_request(record.steps);
-        if let Err(error) = requests.into_iter().try_for_each(|one| cluster.ask(one).map(drop)) {
-            record.failure.get_or_insert(Cause::Failed.because(format!("{error:#}")));
+        for request in requests {
+            if let Err(error) = cluster.ask(request) {
+                record.failure.get_or_insert(Cause::Failed.because(format!("{error:#}")));
+                break;
+            }
         }
     }
 }

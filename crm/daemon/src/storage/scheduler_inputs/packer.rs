@@ -68,7 +68,8 @@ impl Packer {
         };
 
         let mut pieces = Vec::new();
-        let (mut start, mut end) = (0, 0);
+        let mut start = 0;
+        let mut end = 0;
         for line in text.split_inclusive('\n') {
             end += line.len();
             if end == text.len() || (end - start >= PIECE_MIN && is_cut(line)) {
@@ -168,8 +169,10 @@ mod tests {
     #[test]
     fn an_insertion_leaves_most_pieces_as_they_were() {
         let packer = Packer::default();
-        let (before, after) = (pairs(0..60_000), pairs([60_001].into_iter().chain(0..60_000)));
-        let (before, after) = (packer.pieces(&before), packer.pieces(&after));
+        let old_text = pairs(0..60_000);
+        let new_text = pairs(60_001..60_002) + &old_text;
+        let before = packer.pieces(&old_text);
+        let after = packer.pieces(&new_text);
 
         let changed = after.iter().filter(|piece| !before.contains(piece)).count();
         assert!(after.len() > 50 && changed < 15, "{changed} of {}", after.len());
