@@ -42,6 +42,13 @@ const PRIVATE_PROGRAMS: &str = "/var/lib/postgresql/programs";
 /// any time.
 const SERVER_PROCESSES: &str = "pgrep -f '^postgres: |^[^ ]*/postgres -D '";
 
+fn advance_wal(db: &Database, primary: &str, segments: usize) {
+    for _ in 0..segments {
+        db.must_sql(primary, "select pg_logical_emit_message(true, 'test', 'x'), pg_switch_wal()");
+        db.must_sql(primary, "checkpoint");
+    }
+}
+
 fn start(name: &str, nodes: usize, more: &str) -> Database {
     Database::start(Database::lab(name, nodes), more).unwrap()
 }

@@ -3,8 +3,8 @@
 use tests_lab::Database;
 
 use super::{
-    as_postgres, assert_mentions, bring_back, has_table, lose, on_all, problem, programs, refusal,
-    start, until_sql,
+    advance_wal, as_postgres, assert_mentions, bring_back, has_table, lose, on_all, problem,
+    programs, refusal, start, until_sql,
 };
 
 fn start_version(name: &str, nodes: usize, version: u32) -> Database {
@@ -12,13 +12,6 @@ fn start_version(name: &str, nodes: usize, version: u32) -> Database {
 }
 
 /// Completes this many segments of WAL, and lets the server recycle them.
-fn advance_wal(db: &Database, primary: &str, segments: usize) {
-    for _ in 0..segments {
-        db.must_sql(primary, "select pg_logical_emit_message(true, 'test', 'x'), pg_switch_wal()");
-        db.must_sql(primary, "checkpoint");
-    }
-}
-
 #[track_caller]
 fn wait_until_vacuum_cleans(db: &Database, primary: &str) {
     db.must_sql(

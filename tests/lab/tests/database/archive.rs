@@ -2,7 +2,7 @@
 
 use tests_lab::Database;
 
-use super::{as_postgres, bring_back, lose, on_all, problem, start};
+use super::{advance_wal, as_postgres, bring_back, lose, on_all, problem, start};
 
 const ARCHIVE: &str = "/var/lib/postgresql/archive";
 
@@ -169,4 +169,45 @@ fn a_placeholder_that_the_archive_refuses_is_no_gap() {
         db.run(target, &is_pending).is_err()
     });
     assert_eq!(std::fs::read_to_string(archive.path().join(&skipped)).unwrap(), "real");
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn wal_from_before_the_archive_is_not_archived_by_two_nodes() {
+    let db = start("db-older-wal", 2, "");
+    let first = db.wait_redundant();
+    let second = db.another(&[&first]).to_owned();
+
+    // The rewind leaves both nodes with segments that have no mark.
+    db.must(&first, "database set pg durability=degrade");
+    db.must(&first, &format!("database switchover pg --to {second}"));
+    db.wait_redundant();
+    let unreplicated = "pkill -STOP -f 'postgres: walsende[r]'
+        su postgres -c \"psql -c 'set synchronous_commit=local' -c 'insert into done values (-1)'\"";
+    db.must_sh(&second, unreplicated);
+    lose(&db, &second);
+    db.wait_for_writes();
+    advance_wal(&db, &first, 2);
+    bring_back(&db, &second);
+    db.wait_redundant();
+
+    on_all(&db, &format!("install -d -o postgres {ARCHIVE}"));
+    let settings = format!("archive_mode=on 'archive_command=cp %p {ARCHIVE}/%f'");
+    db.must_sh(&first, &format!("systole database set pg {settings}"));
+    db.must(&first, "database set pg wal_keep_size=0");
+    for _ in 0..2 {
+        let primary = db.wait_redundant();
+        let successor = db.another(&[&primary]);
+        db.must(&primary, &format!("database switchover pg --to {successor}"));
+        db.wait_redundant();
+        db.must_sql(successor, "checkpoint");
+    }
+    wait_until_clean(&db);
+
+    let [of_first, of_second] =
+        [&first, &second].map(|node| db.must_sh(node, &format!("ls {ARCHIVE}")));
+    let of_both = Vec::from_iter(
+        of_first.lines().filter(|name| of_second.lines().any(|other| other == *name)),
+    );
+    assert!(of_both.is_empty() && !of_first.is_empty(), "{of_first}\n{of_second}");
 }

@@ -2,7 +2,7 @@
 
 use tests_lab::Database;
 
-use super::{bring_back, lose, problem, start};
+use super::{advance_wal, bring_back, lose, on_all, problem, start, until_sql};
 
 const HOME: &str = Database::HOME;
 /// Has the second copy of `progress.json`.
@@ -112,6 +112,44 @@ fn a_standby_with_damaged_files_heals() {
 
     restart_after("printf XXXX | dd of=data/global/pg_control bs=1 seek=24 conv=notrunc");
     assert!(copies(&db, &node) > before);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_standby_heals_although_the_servers_speak_german() {
+    let db = start("db-german", 2, "");
+    on_all(
+        &db,
+        "cp -a /usr/lib/locale /run; mount --bind /run/locale /usr/lib/locale
+        localedef --no-archive -i de_DE -f UTF-8 de_DE.UTF-8",
+    );
+    let primary = db.wait_redundant();
+    let standby = db.another(&[&primary]).to_owned();
+
+    let limits = "durability=degrade wal_keep_size=0 max_slot_wal_keep_size=16MB";
+    db.must(&primary, &format!("database set pg {limits}"));
+    for node in db.nodes() {
+        db.must_sql(node, "alter system set lc_messages = 'de_DE.UTF-8'");
+        db.must_sql(node, "select pg_reload_conf()");
+    }
+
+    let before = copies(&db, &standby);
+    stop_instance(&db, &standby);
+    advance_wal(&db, &primary, 6);
+    start_instance(&db, &standby);
+    db.wait_redundant();
+    let after_gap = copies(&db, &standby);
+    assert!(after_gap > before, "{}", db.logs());
+
+    stop_instance(&db, &standby);
+    db.must_sh(&standby, &format!("truncate -s 0 {HOME}/data/pg_wal/0*"));
+    start_instance(&db, &standby);
+    db.wait_redundant();
+    assert!(copies(&db, &standby) > after_gap, "{}", db.logs());
+
+    for node in db.nodes() {
+        until_sql(&db, node, "show lc_messages", "de_DE.UTF-8");
+    }
 }
 
 #[test]

@@ -209,6 +209,7 @@ impl Archive {
                     spool.discard(&name).inspect(|()| wake_archiver())
                 }
                 Task::Discard(name) => spool.discard(&name),
+                Task::Withhold(names) => spool.withhold(names.iter()),
                 Task::HandOver(name) => spool.hand_over(&name).inspect(|()| wake_archiver()),
                 Task::Archive(name, timeout) => {
                     let mut shell = installation.shell(&command::expand(

@@ -1,7 +1,8 @@
 //! Tells failures that the data causes from all others, by PostgreSQL's messages.
 //!
-//! Only the former may cost a full copy. So an unknown or translated message counts as temporary: the member
-//! retries, and reports the message with the command for a rebuild.
+//! Only the former may cost a full copy. So an unknown message counts as temporary: the member retries, and reports
+//! the message with the command for a rebuild. A server logs in English until it works, but then refuses connections in
+//! its own language.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -64,14 +65,21 @@ pub(super) fn rejection(error: &sql::Error) -> Option<Rejection> {
     /// Authorization, resources, an object's state or locks, and cancellation.
     const HARMLESS_CODES: [&str; 5] = ["28", "53", "55", "57014", "57P01"];
     const UNDEFINED_FILE: &str = "58P01";
+    /// An invalid directory, a missing file, and the internal errors, which include corrupt data.
+    const DAMAGE_CODES: [&str; 3] = ["22023", UNDEFINED_FILE, "XX"];
 
     let sql::Error::Server { code, message } = error else { return None };
     if HARMLESS_CODES.iter().any(|prefix| code.starts_with(prefix)) {
         return None;
     }
+
+    let mut words = message.split(|c: char| !c.is_ascii_alphanumeric() && c != '/');
+    let names_data_file =
+        words.any(|word| word.starts_with("base/") || word.starts_with("global/"));
+    let has_damage_code = DAMAGE_CODES.iter().any(|prefix| code.starts_with(prefix));
     Some(Rejection {
         reason: message.clone(),
-        is_damage: is_damage(message),
+        is_damage: is_damage(message) || (names_data_file && has_damage_code),
         // With `RemoveIPC`, systemd deletes the segments when the server's user logs out. The message may be
         // translated, but has the segment's name.
         needs_restart: code == UNDEFINED_FILE && message.contains("/PostgreSQL."),
@@ -131,6 +139,21 @@ mod tests {
         assert!(prevents_rewind("could not find previous WAL record at 0/3000060"));
         assert!(is_damage("could not read file \"global/pg_filenode.map\": read 0 of 512"));
         assert!(is_damage("could not locate a valid checkpoint record"));
+    }
+
+    #[test]
+    fn a_damaged_file_is_recognized_in_any_language() {
+        let is_damage = |code: &str, message: &str| {
+            let error = sql::Error::Server { code: code.to_owned(), message: message.to_owned() };
+            rejection(&error).unwrap().is_damage
+        };
+        assert!(is_damage("58P01", "konnte Datei »global/1262« nicht öffnen"));
+        assert!(is_damage("XX001", "konnte Datei »base/5/pg_filenode.map« nicht lesen: 0 von 512"));
+        assert!(!is_damage(
+            "58030",
+            "konnte Datei »global/1262« nicht lesen: Eingabe-/Ausgabefehler"
+        ));
+        assert!(!is_damage("58P01", "konnte nicht auf Datei »/srv/database/hook.so« zugreifen"));
     }
 
     #[test]

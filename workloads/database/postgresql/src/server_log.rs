@@ -11,6 +11,7 @@ use crate::installation::reason;
 const TAIL_BYTES: u64 = 4096;
 /// How much is read at one look. The rest of a busy log is skipped, because refusals recur.
 const NEW_BYTES_MAX: u64 = 64 << 10;
+const SEGMENT_NAME_LENGTH: usize = 24;
 
 /// The reason at the end of the server's latest log file.
 pub(super) fn last_error(logs: &Path, data: &Path) -> Option<String> {
@@ -48,8 +49,8 @@ fn read_after(log: &Path, offset: u64, limit: u64) -> Option<(String, u64)> {
     Some((String::from_utf8_lossy(&bytes).into_owned(), length))
 }
 
-/// Counts [`Symptoms::refusals`](database_replication::Symptoms::refusals). A translated message, or one that goes
-/// only to syslog, is not counted, so the data is then kept until an operator orders a rebuild.
+/// Counts [`Symptoms::refusals`](database_replication::Symptoms::refusals). A message that goes
+/// only to syslog is not counted, so the data is then kept until an operator orders a rebuild.
 #[derive(Default)]
 pub(super) struct Refusals {
     pub(super) count: u32,
@@ -77,8 +78,43 @@ impl Refusals {
     }
 }
 
-/// The server logs the second part also when it refuses a standby of its own.
+/// The upstream's part of the message is in its own language, but names the segment that it cannot send. The server
+/// also logs such a part when it refuses a standby of its own.
 fn is_refusal(line: &str) -> bool {
-    line.contains("could not receive data from WAL stream")
-        && line.contains("has already been removed")
+    let Some((_, answer)) = line.split_once("could not receive data from WAL stream") else {
+        return false;
+    };
+    // In a CSV or JSON log, further fields follow the message.
+    let answer = answer.split('"').next().unwrap_or_default();
+
+    // An error in reading a segment also has its offset, or its path.
+    let words = answer.split(|c: char| !c.is_ascii_alphanumeric() && c != '/');
+    let numbers = Vec::from_iter(words.filter(|word| word.contains(|c: char| c.is_ascii_digit())));
+    matches!(numbers[..], [name] if name.len() == SEGMENT_NAME_LENGTH)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn removed_wal_is_recognized_in_any_language_of_the_upstream() {
+        let segment = "000000010000000000000003";
+        for (answer, expected) in [
+            ("ERROR:  requested WAL segment S has already been removed", true),
+            ("FEHLER:  das angeforderte WAL-Segment S wurde schon entfernt", true),
+            ("ERROR:  要求された WAL セグメント S はすでに削除されています\",,,0", true),
+            ("ERROR:  could not read from WAL segment S, offset 8192: Input/output error", false),
+            ("FEHLER:  konnte Datei »pg_wal/S« nicht öffnen", false),
+            ("server closed the connection unexpectedly", false),
+        ] {
+            let answer =
+                answer.replace(" S", &format!(" {segment}")).replace("/S", &format!("/{segment}"));
+            let line = format!("[47] FATAL:  could not receive data from WAL stream: {answer}");
+            assert_eq!(is_refusal(&line), expected, "{line}");
+        }
+        assert!(!is_refusal(&format!(
+            "ERROR:  requested WAL segment {segment} has already been removed"
+        )));
+    }
 }

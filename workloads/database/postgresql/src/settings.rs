@@ -20,8 +20,10 @@ pub(super) const AUTO_FILE: &str = "postgresql.auto.conf";
 /// Limits for a connection to another server. A WAL receiver ignores `connect_timeout`, but not `tcp_user_timeout`.
 const TIMEOUTS: &str = "connect_timeout=2 keepalives_idle=5 keepalives_interval=1 keepalives_count=5 tcp_user_timeout=10000";
 
-/// See [`inherit_restore_command`].
+/// See [`inherit_from_auto_file`].
 const INHERITED_FILE: &str = "inherited.conf";
+/// The settings that the agent overrides at times. Backup tools write the first into [`AUTO_FILE`].
+const INHERITED: [&str; 2] = ["restore_command", "lc_messages"];
 /// Has the parameters for a later adoption; see [`kept_parameters`].
 const KEPT_FILE: &str = "parameters.json";
 
@@ -148,6 +150,8 @@ pub(super) struct Replication {
     /// See [`Deadline::bypasses_archive`](database_replication::restore_command::Deadline::bypasses_archive).
     pub(super) bypasses_archive: bool,
     pub(super) delay: Duration,
+    /// The server is a primary that answers, or a standby that streams.
+    pub(super) is_working: bool,
 }
 
 /// The content of [`own_file`].
@@ -316,6 +320,10 @@ fn main(config: &Config, version: u32, state: &Replication) -> String {
         let slots: Vec<String> = state.quorum.voters.iter().map(|node| slot(node)).collect();
         set("synchronized_standby_slots", &slots.join(", "));
     }
+    if !state.is_working {
+        // Only its log tells why, and the agent recognizes the English messages.
+        set("lc_messages", "C");
+    }
     if !state.is_primary && state.keeps_wal {
         set("wal_keep_size", "1TB");
     }
@@ -350,20 +358,26 @@ pub(super) fn clean_auto_file(data: &Path) -> anyhow::Result<Vec<String>> {
     remove_from_auto_file(data, &list::MANAGED)
 }
 
-/// Moves `restore_command`, which backup tools write there, from that file to one that an election can override. Returns
-/// whether there was one.
-pub(super) fn inherit_restore_command(config: &Config) -> anyhow::Result<bool> {
-    const NAMES: &[&str] = &["restore_command"];
+/// Moves the [`INHERITED`] settings from that file to one that the agent can override. Returns whether there were any.
+pub(super) fn inherit_from_auto_file(config: &Config) -> anyhow::Result<bool> {
     let text = untrusted::read_text(&config.place.data.join(AUTO_FILE)).unwrap_or_default();
-    let Some(line) = text.lines().rfind(|line| !without(line, NAMES).1.is_empty()) else {
+    let (_, found) = without(&text, &INHERITED);
+    if found.is_empty() {
         return Ok(false);
-    };
+    }
 
-    write_file(
-        &config.place.home.join(INHERITED_FILE),
-        &format!("# Moved here from {AUTO_FILE}.\n{line}\n"),
-    )?;
-    remove_from_auto_file(&config.place.data, NAMES)?;
+    let file = config.place.home.join(INHERITED_FILE);
+    let earlier = untrusted::read_text(&file).unwrap_or_default();
+    let mut inherited = format!("# Moved here from {AUTO_FILE}.\n");
+    for name in INHERITED {
+        let mut lines = earlier.lines().chain(text.lines());
+        if let Some(line) = lines.rfind(|line| !without(line, &[name]).1.is_empty()) {
+            inherited += &format!("{line}\n");
+        }
+    }
+
+    write_file(&file, &inherited)?;
+    remove_from_auto_file(&config.place.data, &INHERITED)?;
     Ok(true)
 }
 

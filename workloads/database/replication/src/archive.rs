@@ -9,6 +9,7 @@
 //! - The archive gets a history file for every timeline number, also one that a failed promotion has left unused. A
 //!   restore looks for no timeline beyond the first missing file.
 //! - Files that a running server will archive are left to it: many commands fail forever on a duplicate.
+//! - No server archives a segment of an earlier timeline that was not pending. Other members may have that segment too.
 
 pub mod histories;
 mod ledger;
@@ -121,7 +122,7 @@ pub struct View<'a> {
     pub accepts_gap: bool,
 }
 
-/// Work on one file. The driver calls [`Archiver::task_ended`] afterwards.
+/// Work on the files. The driver calls [`Archiver::task_ended`] afterwards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Task {
     /// Run the command with this timeout, and discard the file if it succeeds.
@@ -134,6 +135,8 @@ pub enum Task {
     HandOver(String),
     /// The file is no longer pending.
     Discard(String),
+    /// Mark these files as archived. The server would archive a file without a mark before it recycles it.
+    Withhold(Vec<String>),
 }
 
 /// A reason why the archive is incomplete.
@@ -546,10 +549,14 @@ impl Archiver {
             return Some(Task::Discard(name.clone()));
         }
 
-        if settings.mode == Mode::AsPrimary
-            && let Some(task) = self.placeholder_task(view, settings)
-        {
-            return Some(task);
+        if settings.mode == Mode::AsPrimary {
+            if let Some(task) = self.placeholder_task(view, settings) {
+                return Some(task);
+            }
+            let unmarked = view.unmarked_of_earlier_timelines();
+            if !unmarked.is_empty() {
+                return Some(Task::Withhold(unmarked));
+            }
         }
 
         // A standby archives in place while that works, but must not retain all new log for long.
@@ -610,6 +617,17 @@ impl View<'_> {
         let mut ready = self.files.ready.iter().filter_map(|name| self.segment(name));
         let first = ready.find(|segment| !segment.is_history())?;
         Some(first.number.saturating_mul(self.segment_bytes))
+    }
+
+    /// Such segments were written without an archive, or copied by a rewind. If the ledger lacks one, it is inherited.
+    fn unmarked_of_earlier_timelines(&self) -> Vec<String> {
+        let Some(position) = self.own.position else { return Vec::new() };
+        let Listing { present, ready, done, .. } = self.files;
+
+        let is_earlier =
+            |segment: Segment| !segment.is_history() && segment.timeline < position.timeline;
+        let unmarked = present.difference(done).filter(|name| !ready.contains(*name));
+        unmarked.filter(|name| self.segment(name).is_some_and(is_earlier)).cloned().collect()
     }
 
     fn running_primary(&self) -> Option<&Report> {

@@ -104,6 +104,17 @@ impl Spool {
         Ok(durable::remove(&self.directory.join(name))?)
     }
 
+    /// Marks files that have no mark as archived.
+    pub(super) fn withhold<'a>(
+        &self,
+        names: impl Iterator<Item = &'a String>,
+    ) -> anyhow::Result<()> {
+        for name in names {
+            durable::replace(&self.mark(name, ".done"), "", Access::PRIVATE)?;
+        }
+        Ok(())
+    }
+
     fn mark_done(&self, name: &str) -> anyhow::Result<()> {
         let ready = self.mark(name, ".ready");
         match durable::rename(&ready, &self.mark(name, ".done")) {
@@ -149,10 +160,7 @@ pub(crate) fn forget_copied_marks(place: &Place) -> anyhow::Result<()> {
 pub(crate) fn keep_out_of_archive(place: &Place) -> anyhow::Result<()> {
     let spool = Spool::of(place, &system(&place.data).unwrap_or_default());
     let Listing { present, ready, done, .. } = spool.list()?;
-    for name in present.difference(&(&ready | &done)) {
-        durable::replace(&spool.mark(name, ".done"), "", Access::PRIVATE)?;
-    }
-    Ok(())
+    spool.withhold(present.difference(&(&ready | &done)))
 }
 
 fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {

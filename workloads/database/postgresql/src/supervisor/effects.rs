@@ -172,10 +172,11 @@ impl Supervisor {
             self.replication =
                 settings::Replication { quorum: Quorum::closed(), delay, ..Default::default() };
         }
+        self.replication.is_working = false;
         self.note_start(role);
         former::save(&self.config)?;
         settings::clean_auto_file(&self.config.place.data)?;
-        settings::inherit_restore_command(&self.config)?;
+        settings::inherit_from_auto_file(&self.config)?;
         self.stream.compare_anew();
         crate::mounts::remember(&self.config.place).unwrap_or_else(|error| self.note_error(&error));
         setup::integrate(&self.config, self.installation.version, &self.journal);

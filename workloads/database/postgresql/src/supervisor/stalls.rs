@@ -88,6 +88,7 @@ impl Supervisor {
         }
 
         self.watch_restore_command(server, is_detached);
+        self.choose_language(server);
 
         if matches!(server, Server::Standby { is_streaming: true, .. }) {
             self.workshop.trust_data();
@@ -110,6 +111,18 @@ impl Supervisor {
                 );
             }
             _ => self.stream.outside = Evidence::default(),
+        }
+    }
+
+    /// The server logs in English unless it works. One that only fails to answer a query keeps its language.
+    fn choose_language(&mut self, server: &Server) {
+        let is_working = match server {
+            Server::Primary { .. } => true,
+            Server::Standby { is_streaming, .. } => *is_streaming,
+            Server::Down | Server::Starting(_) | Server::Stopping(_) => return,
+        };
+        if std::mem::replace(&mut self.replication.is_working, is_working) != is_working {
+            self.write_settings(false).unwrap_or_else(|error| self.note_error(&error));
         }
     }
 

@@ -39,7 +39,7 @@ impl Supervisor {
                 removed.join(", ")
             ));
         }
-        let has_inherited = settings::inherit_restore_command(&self.config)?;
+        let has_inherited = settings::inherit_from_auto_file(&self.config)?;
         self.write_settings(has_inherited || !removed.is_empty())?;
 
         let Some(sql) = self.server.session() else { return Ok(()) };

@@ -146,12 +146,15 @@ impl World {
             Some(Task::Archive(file, _) | Task::Discard(file)) => {
                 ready.remove(&file);
                 saved.remove(&file);
+                done.insert(file);
             }
             Some(Task::Save(file) | Task::SaveSkipped(file)) => {
                 ready.remove(&file);
+                done.insert(file.clone());
                 saved.insert(file);
             }
             Some(Task::HandOver(file)) => ready.extend(saved.take(&file)),
+            Some(Task::Withhold(files)) => done.extend(files),
         }
         node.archiver.task_ended(self.now, result);
     }
@@ -377,5 +380,26 @@ fn a_partial_segment_of_an_earlier_promotion_does_not_block_the_archive() {
 
         assert!(world.archive.contains(&next) && world.archive.is_superset(&names(1..5)));
         assert_eq!((world.problems("a"), world.problems("b")), (&[][..], &[][..]));
+    }
+}
+
+#[test]
+fn segments_from_before_the_archive_are_not_archived_by_each_primary() {
+    let mut world = World::default();
+    for name in ["a", "b"] {
+        let files = Listing { present: names(1..5), ..Listing::default() };
+        world.nodes.insert(name, Node { files, ..Node::default() });
+    }
+
+    for (primary, timeline) in [("a", 2), ("b", 3)] {
+        world.promote(primary, timeline);
+        world.run(&["a", "b"]);
+
+        // A checkpoint offers every old file without a mark to the archiver.
+        let Listing { present, ready, done, .. } = &mut world.nodes.get_mut(primary).unwrap().files;
+        ready.extend(present.difference(done).cloned());
+        world.run(&["a", "b"]);
+        assert!(!world.is_refused, "{primary}");
+        assert_eq!(world.problems(primary), []);
     }
 }
