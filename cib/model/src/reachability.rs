@@ -8,6 +8,14 @@ use std::fmt;
 /// Prefix of the attribute's name.
 pub const PREFIX: &str = "#unreachable-";
 
+/// Prefix of the attribute with which a node reports that a port of a resource is closed there. Its value is a suspected
+/// [`Unreachable`].
+pub const CLOSED_PORT_PREFIX: &str = "#closed-port-";
+
+/// Prefix of the attribute with which an agent reports that an instance counts as promoted, but cannot serve that role
+/// before it has replayed a backlog.
+pub const REPLAYING_PREFIX: &str = "#replaying-";
+
 /// Prefix of the attribute with which a node reports that it has the address of a resource that is not active there.
 /// Its value is the address and its interface, such as `10.0.0.100 on eth0`.
 pub const STRAY_PREFIX: &str = "#stray-address-";

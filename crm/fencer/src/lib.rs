@@ -71,6 +71,7 @@ pub use fault::{Contradiction, Fault};
 pub use interface::{AgentFailure, Effect, Input, Message, RemoteContact, RunId, Standing};
 pub use kinds::DeviceKind;
 pub use miswiring::{DRILL_TAG, MISWIRED_ATTRIBUTE, is_drill};
+pub use operation::POWER_OFF_TIME;
 use operation::{Operation, Target};
 pub use race::Race;
 pub use readiness::{Check, Problem, Readiness, Ready, Verdict};

@@ -34,6 +34,7 @@ use crate::race::Gate;
 use crate::steps::{Steps, Task};
 use crate::{AgentFailure, Awaited, Cause, State};
 use discovery::CapabilityQuery;
+pub use recall::POWER_OFF_TIME;
 pub(crate) use recall::Target;
 use watchdog::Fallback;
 

@@ -1,7 +1,4 @@
 //! The ports that each node needs, and what follows if the others cannot reach them: see [`crm_readiness::paths`].
-//!
-//! The nodes only stand in for a service's clients. So a port for those is a defect of a node only if it is open on
-//! another one. If it is closed on all, the firewalls may well have a rule for the clients alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -101,10 +98,9 @@ fn findings(view: &Overview) -> BTreeMap<&str, Findings> {
         }
     }
 
-    // No port is reached over a link that is down, and that is a problem of its own.
     if !all.is_empty() && is_any_reported(view, LINK_DOWN) {
         for own in all.values_mut() {
-            own.closed.retain(|closed| closed.has_open_sibling);
+            own.allow_for_lost_link();
         }
     }
     all
@@ -202,7 +198,7 @@ fn obstacles(view: &Overview) -> Vec<Obstacle> {
                     other.purpose == Purpose::Peers
                         && (other.address, other.port) == (closed.address, closed.port)
                 });
-            if !is_repeated && let Some(is_defect) = judge(closed, &all) {
+            if !is_repeated && let Some(is_defect) = closed.is_defect(&all) {
                 by_service.entry((&closed.service, is_defect)).or_default().push(closed);
             }
         }
@@ -212,23 +208,6 @@ fn obstacles(view: &Overview) -> Vec<Obstacle> {
     }
     found.extend(narrow_network(view, &all));
     found
-}
-
-/// Whether a closed port is a defect; `None` if it does no harm.
-fn judge(closed: &Closed, all: &BTreeMap<&str, Findings>) -> Option<bool> {
-    let is_same = |other: &Closed| (&other.service, other.port) == (&closed.service, closed.port);
-    let has_it_closed =
-        |node: &String| all.get(node.as_str()).is_some_and(|own| own.closed.iter().any(is_same));
-    let is_closed_everywhere = closed.from.iter().all(has_it_closed);
-
-    match closed.purpose {
-        Purpose::Peers => Some(true),
-        Purpose::Partner => is_closed_everywhere.then_some(true),
-        Purpose::Clients if !is_closed_everywhere => Some(true),
-        // Many servers have a port for their administration, which no firewall is meant to let in.
-        Purpose::Clients => (!closed.has_open_sibling).then_some(false),
-        Purpose::Join => Some(false),
-    }
 }
 
 /// Each end of a path with a small MTU reports it, but it is one fault.

@@ -184,6 +184,7 @@ pub struct Node {
     splits: splits::Splits,
     /// Whether clients of Corosync's libraries object to this node's shutdown.
     objections: objections::Objections,
+    recalls: fence_waits::Recalls,
     /// Whether this node was the last one running, which outlasts a restart of the daemon.
     last_standing: last_standing::Memory,
     /// Nodes that were removed from the configuration or converted to vote-only, but may still run resources.
@@ -292,6 +293,7 @@ impl Node {
             silences: silences::Silences::default(),
             splits: splits::Splits::default(),
             objections: objections::Objections::default(),
+            recalls: fence_waits::Recalls::default(),
             last_standing: last_standing::Memory::None,
             store,
             attributes: Attributes::new(&name)
@@ -614,6 +616,7 @@ impl Node {
             self.procedures_deadline(),
             self.vote_wait_deadline(),
             self.objections.deadline(),
+            self.recalls.deadline(),
             self.config_cache.deadline(),
         ]
         .into_iter()
@@ -843,6 +846,7 @@ impl Node {
         self.pass_view_to_servers(now, &newcomers);
         self.pass_view_to_paths(now);
         self.pass_on_bmc_addresses();
+        self.observe_closed_ports();
         self.update_standing(now);
 
         // Order matters: `View` sends the new members the operations that remain valid after `Newcomers`.
@@ -971,6 +975,7 @@ impl Node {
             self.propose_turns(now);
         }
         self.pass_on_bmc_addresses();
+        self.observe_closed_ports();
 
         if concerns_this_node {
             self.save_attributes();
@@ -1091,7 +1096,7 @@ impl Node {
         }
 
         self.note_last_standing();
-        self.observe_fence_waits();
+        self.observe_fence_waits(now);
         self.observe_recalled_fence();
         self.publish_observations();
         self.end_inherited_waits();

@@ -15,7 +15,16 @@ pub fn encode(waits: &[FenceWait]) -> Option<String> {
     serde_json::to_string(&waits[..waits.len().min(WAITS_MAX)]).ok()
 }
 
-/// The waits of a later release may be unreadable, and are then not shown.
-pub fn decode(value: &str) -> Vec<FenceWait> {
-    serde_json::from_str(value).unwrap_or_default()
+/// The waits in the members' values. Several members may list the same one. Those of a later release may be unreadable,
+/// and are then not shown.
+pub fn decode<'a>(values: impl Iterator<Item = &'a str>) -> Vec<FenceWait> {
+    let mut waits = Vec::new();
+    for value in values {
+        for wait in serde_json::from_str::<Vec<FenceWait>>(value).unwrap_or_default() {
+            if !waits.contains(&wait) {
+                waits.push(wait);
+            }
+        }
+    }
+    waits
 }

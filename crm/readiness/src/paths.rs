@@ -2,7 +2,7 @@
 //!
 //! In a *trial*, this node listens behind its firewall, without taking any port, and asks other members to send a
 //! probe to each [`Need`]. It repeats what has not arrived, in other sizes too. The [`Findings`] are a node attribute,
-//! which `crm/health/src/paths.rs` judges. `crm/runner/src/paths.rs` does the [`Job`]s.
+//! which the health and the scheduler act on. `crm/runner/src/paths.rs` does the [`Job`]s.
 //!
 //! Invariants:
 //! - a port counts as closed only to a member that has confirmed sending to it in each round;

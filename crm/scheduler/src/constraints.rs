@@ -17,11 +17,13 @@ mod ticket;
 mod unfencing;
 mod unreachable;
 
+use std::collections::BTreeMap;
+
 use cib_model::{Constraint, ResourceSet, Role, Str, TicketState};
 use fixedbitset::FixedBitSet;
 
 use self::sources::Sources;
-use crate::base::{RscIx, builds_on};
+use crate::base::{NodeIx, RscIx, builds_on};
 use crate::status::Status;
 
 pub(crate) use addresses::Follower;
@@ -62,6 +64,8 @@ pub(crate) struct Constrained {
     pub(crate) orderings: Vec<Ordering>,
     pub(crate) tickets: Vec<Ticket>,
     pub(crate) followers: Vec<Follower>,
+    /// The nodes on which a clone is promoted only as a last resort, each with the reason.
+    avoided_promotions: BTreeMap<(RscIx, NodeIx), Str>,
     /// Empty unless the plan keeps origins.
     pub(crate) sources: Sources,
 }
@@ -112,6 +116,7 @@ impl Constrained {
             locations: Vec::with_capacity(model.constraints.len()),
             colocs: Vec::new(),
             followers: Vec::new(),
+            avoided_promotions: BTreeMap::new(),
             sources: Sources::default(),
             orderings: Vec::with_capacity(resources * 10),
             tickets: model.tickets.iter().map(ticket).collect(),

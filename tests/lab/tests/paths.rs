@@ -35,9 +35,9 @@ fn repair(cluster: &Cluster, node: &str, text: &str) {
 }
 
 /// The group `www` runs on node1.
-fn start(name: &str, ip: &str) -> Cluster {
+fn start(name: &str, nodes: usize, ip: &str) -> Cluster {
     let lab =
-        Lab::cluster(name, 2).bmc(Bmc::None).persistent("/srv").content("/srv/www.py", SERVER);
+        Lab::cluster(name, nodes).bmc(Bmc::None).persistent("/srv").content("/srv/www.py", SERVER);
     let cluster = Cluster::start_lab(lab.build().unwrap());
 
     let script = format!(
@@ -58,7 +58,7 @@ fn start(name: &str, ip: &str) -> Cluster {
 #[test]
 #[ignore = "needs root and packages"]
 fn a_closed_port_of_the_standby_is_named_and_bars_a_move_until_it_is_repaired() {
-    let cluster = start("paths-standby", "10.77.0.100");
+    let cluster = start("paths-standby", 2, "10.77.0.100");
     assert!(!said(&cluster, "check").contains("closed"));
 
     // To its sender, each of these rejections looks like a port on which nothing listens.
@@ -92,8 +92,40 @@ fn a_closed_port_of_the_standby_is_named_and_bars_a_move_until_it_is_repaired() 
 
 #[test]
 #[ignore = "needs root and packages"]
+fn a_failover_avoids_a_closed_port() {
+    let cluster = start("paths-failover", 3, "10.77.0.100");
+    cluster.must("node1", "constraint location www prefers node2=20");
+    block(&cluster, "node2", "tcp dport 8080 drop");
+    assert!(said(&cluster, "check").contains("is closed on node2"));
+
+    cluster.power_off("node1").unwrap();
+    cluster.wait("a client is served", || {
+        cluster.sh(CLIENT, "curl -sf --noproxy '*' -m 3 http://10.77.0.100:8080/").is_ok()
+    });
+    assert!(cluster.must("node2", "explain www-ip").contains("TCP port 8080 is closed"));
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_database_fails_over_to_the_standby_whose_port_is_open() {
+    let db = Database::start(Database::lab("paths-election", 3), "").unwrap();
+    assert_eq!(db.wait_redundant(), "node1");
+    db.must("node1", "constraint location pg-address prefers node2=50");
+    block(&db, "node2", "tcp dport 5432 drop");
+    assert!(said(&db, "check").contains("is closed on node2"));
+
+    db.power_off("node1").unwrap();
+    db.until("node3 is promoted", || {
+        db.sql("node3", "select pg_is_in_recovery()").is_ok_and(|is| is == "f")
+    });
+    db.wait_for_writes();
+    assert_eq!(db.lost("node3").unwrap(), [0; 0]);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
 fn the_clients_network_is_tried_and_a_port_that_is_closed_everywhere_is_only_a_doubt() {
-    let cluster = start("paths-clients", "fd77::100");
+    let cluster = start("paths-clients", 2, "fd77::100");
 
     // The ring's network is not that of the clients.
     block(&cluster, "node2", "meta nfproto ipv4 tcp dport 8080 drop");

@@ -117,18 +117,13 @@ fn read_fence_waits(
     cluster: &mut Cluster,
     facts: &Facts,
 ) -> anyhow::Result<Vec<crm_fencer::FenceWait>> {
-    let mut waits = Vec::new();
     if facts.fences.is_empty() {
-        return Ok(waits);
+        return Ok(Vec::new());
     }
 
     let values = if_available(cluster.attributes(Some(fence_waits::ATTRIBUTE.to_owned()), None))?;
-    for (_, node, value) in values.unwrap_or_default() {
-        if !facts.is_absent(&node) {
-            waits.extend(fence_waits::decode(&value));
-        }
-    }
-    Ok(waits)
+    let of_members = values.iter().flatten().filter(|(_, node, _)| !facts.is_absent(node));
+    Ok(fence_waits::decode(of_members.map(|(_, _, value)| value.as_str())))
 }
 
 /// Reads only what [`serving`](crate::state::status::serving()) needs, because load balancers ask often.

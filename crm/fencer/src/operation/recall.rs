@@ -11,7 +11,7 @@ use crate::record::{REJOINED, WITHDRAWN};
 use crate::steps::Task;
 
 /// How long nothing is started on a target whose device may have accepted a power-off: the stock agents' limit for it.
-const POWER_OFF_TIME: Duration = Duration::from_secs(20);
+pub const POWER_OFF_TIME: Duration = Duration::from_secs(20);
 
 /// What is known about a target that has rejoined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

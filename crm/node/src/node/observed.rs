@@ -27,6 +27,7 @@ impl Default for Observations {
         let own = [
             cib_model::crash_loop::ATTRIBUTE,
             cib_model::clock_offset::PREFIX,
+            cib_model::reachability::CLOSED_PORT_PREFIX,
             crm_servers::report::ANSWER_PREFIX,
             crm_servers::report::FILES_PREFIX,
             crm_readiness::paths::ATTRIBUTE,
@@ -59,6 +60,12 @@ impl Node {
             .retain(|old| observed.iter().all(|new| new.prefix != old.prefix));
         self.observations.observed.extend(observed);
         self.observations.is_stale = true;
+    }
+
+    pub(super) fn observe_if_changed(&mut self, observed: Observed) {
+        if !self.observations.contains(&observed) {
+            self.observed(vec![observed]);
+        }
     }
 
     /// Gives the fencer the addresses that the members have read from their own BMCs.

@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cib_model::reachability::{CLOSED_PORT_PREFIX, Unreachable};
+use crm_api::faults::LINK_DOWN;
 use crm_api::inquiry::{Answer, Question};
-use crm_readiness::paths::{self, Effect as E, Findings, Input, Port, Tried};
+use crm_readiness::paths::{self, Closed, Effect as E, Findings, Input, Port, Tried};
 use crm_servers::report::{self, ANSWER_PREFIX, AnswerReport};
 use membership_base::{Feature, Instant, NodeId};
 
@@ -62,6 +64,41 @@ impl Node {
             }
             listening
         });
+    }
+
+    /// Tells the scheduler which services would not be reached here. That also depends on the other members' findings.
+    pub(super) fn observe_closed_ports(&mut self) {
+        let mut values = BTreeMap::new();
+        for closed in self.defective_ports() {
+            let reason = format!("{} is closed", closed.port);
+            let report = Unreachable { is_confirmed: false, reason: &reason };
+            values.entry(closed.service).or_insert(report.to_string());
+        }
+        self.observe_if_changed(Observed { prefix: CLOSED_PORT_PREFIX, private: false, values });
+    }
+
+    fn defective_ports(&self) -> Vec<Closed> {
+        let findings_of =
+            |node: &str| Findings::decode(self.attributes.get(node, paths::ATTRIBUTE)?);
+        if self.attributes.get(self.name(), paths::ATTRIBUTE).is_none() {
+            return Vec::new();
+        }
+
+        let members = self.names_of(&self.view.members);
+        let has_lost_link = self.attributes.all().any(|(name, node, _)| {
+            name.starts_with(LINK_DOWN) && members.iter().any(|member| member == node)
+        });
+        let mut all = BTreeMap::new();
+        for member in &members {
+            let Some(mut findings) = findings_of(member) else { continue };
+            if has_lost_link {
+                findings.allow_for_lost_link();
+            }
+            all.insert(member.as_str(), findings);
+        }
+
+        let own = all.get(self.name()).into_iter().flat_map(|own| &own.closed);
+        own.filter(|closed| closed.is_defect(&all) == Some(true)).cloned().collect()
     }
 
     pub(super) fn paths_effect(&mut self, now: Instant, effect: E<Box<Inquiry>>) {

@@ -1,5 +1,6 @@
 //! What a trial has found, and the commands that repair it.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use common_text::{CommandLine, command};
@@ -30,6 +31,11 @@ impl Findings {
     pub fn decode(value: &str) -> Option<Findings> {
         serde_json::from_str(value).ok()
     }
+
+    /// No port is reached over a link that is down, and that is a problem of its own.
+    pub fn allow_for_lost_link(&mut self) {
+        self.closed.retain(|closed| closed.has_open_sibling);
+    }
 }
 
 /// The answer to a tool that has asked for a trial.
@@ -53,6 +59,29 @@ pub struct Closed {
     /// Whether another port of the same need is open.
     pub has_open_sibling: bool,
     pub firewall: Firewall,
+}
+
+impl Closed {
+    /// Whether this is a defect of its node, given the findings of `all` nodes that are up; `None` if it does no harm.
+    ///
+    /// The nodes only stand in for a service's clients. So a port for those is a defect only if it is open on another
+    /// node. If it is closed on all, the firewalls may well have a rule for the clients alone.
+    pub fn is_defect(&self, all: &BTreeMap<&str, Findings>) -> Option<bool> {
+        let is_same = |other: &Closed| other.service == self.service && other.port == self.port;
+        let has_it_closed = |node: &String| {
+            all.get(node.as_str()).is_some_and(|own| own.closed.iter().any(is_same))
+        };
+        let is_closed_everywhere = self.from.iter().all(has_it_closed);
+
+        match self.purpose {
+            Purpose::Peers => Some(true),
+            Purpose::Partner => is_closed_everywhere.then_some(true),
+            Purpose::Clients if !is_closed_everywhere => Some(true),
+            // Many servers have a port for their administration, which no firewall is meant to let in.
+            Purpose::Clients => (!self.has_open_sibling).then_some(false),
+            Purpose::Join => Some(false),
+        }
+    }
 }
 
 /// A path that loses packets of the size that both of its ends would use.

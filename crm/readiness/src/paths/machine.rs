@@ -96,6 +96,8 @@ pub struct Paths<R> {
     others: Vec<String>,
     is_enabled: bool,
     needs: Vec<Need>,
+    /// The ports on which each ordinary server has last listened. Its recovery needs them after its node is lost.
+    server_ports: BTreeMap<String, BTreeSet<Port>>,
     /// The requests for the next trial. The node bounds their number.
     requests: Vec<(R, Vec<Need>)>,
     running: Option<Running<R>>,
@@ -113,6 +115,7 @@ impl<R> Default for Paths<R> {
             others: Vec::new(),
             is_enabled: false,
             needs: Vec::new(),
+            server_ports: BTreeMap::new(),
             requests: Vec::new(),
             running: None,
             last_number: 0,
@@ -179,7 +182,7 @@ impl<R> Paths<R> {
             return;
         }
         match self.running.as_ref().map(|running| &running.step) {
-            None => self.begin(now, &listening()),
+            None => self.begin(now, listening()),
             Some(Step::Landing { round }) => self.ask(now, round + 1),
             Some(Step::Identifying(_)) => self.finish(&[]),
             Some(Step::Opening | Step::Sending { .. }) => self.give_up(),
@@ -231,10 +234,15 @@ impl<R> Paths<R> {
         }
     }
 
-    fn begin(&mut self, now: Instant, listening: &BTreeMap<String, BTreeSet<Port>>) {
+    fn begin(&mut self, now: Instant, mut listening: BTreeMap<String, BTreeSet<Port>>) {
+        listening.retain(|_, ports| !ports.is_empty());
+        let mut earlier = std::mem::replace(&mut self.server_ports, listening);
         let mut needs = Vec::new();
         for need in &self.needs {
-            match listening.get(&need.service) {
+            if let Some(ports) = earlier.remove(&need.service) {
+                self.server_ports.entry(need.service.clone()).or_insert(ports);
+            }
+            match self.server_ports.get(&need.service) {
                 _ if !need.ports.is_empty() => needs.push((None, need.clone())),
                 Some(ports) => needs.push((None, Need { ports: ports.clone(), ..need.clone() })),
                 None => {}

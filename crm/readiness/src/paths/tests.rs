@@ -18,6 +18,8 @@ struct Bench {
     /// The member that has no route, and the one that does not answer.
     unrouted: &'static str,
     silent: &'static str,
+    /// Those on which `www` listens on some node.
+    server_ports: Vec<Port>,
     packets: usize,
     published: Findings,
     answers: Vec<(u32, Tried)>,
@@ -48,7 +50,17 @@ impl Bench {
         paths.handle(now, Input::Listed(needs));
 
         let (published, answers) = Default::default();
-        Bench { paths, now, mtu: 1500, unrouted: "", silent: "", packets: 0, published, answers }
+        Bench {
+            paths,
+            now,
+            mtu: 1500,
+            unrouted: "",
+            silent: "",
+            server_ports: vec![Port::tcp(80), DNS],
+            packets: 0,
+            published,
+            answers,
+        }
     }
 
     /// Runs for less than two intervals. `passes` gets the sender, the port and the bytes of each probe.
@@ -57,7 +69,8 @@ impl Bench {
         let end = self.paths.poll_timeout().unwrap().max(self.now) + Duration::from_secs(20);
         while let Some(at) = self.paths.poll_timeout().filter(|at| *at < end) {
             self.now = self.now.max(at);
-            let listening = || [("www".to_owned(), [Port::tcp(80), DNS].into())].into();
+            let ports = self.server_ports.iter().copied().collect();
+            let listening = || [("www".to_owned(), ports)].into();
             self.paths.handle_timeout(self.now, listening);
             while let Some(effect) = self.paths.poll_effect() {
                 self.execute(effect, &mut passes);
@@ -218,4 +231,18 @@ fn each_firewall_has_its_command() {
     let chains = vec![["inet", "filter", "input"].map(String::from)];
     let nftables = advice(Firewall::Nftables { chains });
     assert!(nftables.contains("'nft insert rule inet filter input udp dport 53 accept'"));
+}
+
+#[test]
+fn the_port_of_a_server_that_is_lost_is_still_tried() {
+    let mut bench = Bench::new();
+    bench.trial(|_, port, _| port.number != 80);
+    let closed = bench.closed();
+    assert_eq!(closed.len(), 1);
+
+    bench.server_ports.clear();
+    bench.trial(|_, port, _| port.number != 80);
+    assert_eq!(bench.closed(), closed);
+    bench.trial(|_, _, _| true);
+    assert_eq!(bench.closed(), [""; 0]);
 }

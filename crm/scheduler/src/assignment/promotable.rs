@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+use cib_model::reachability::REPLAYING_PREFIX;
 use cib_model::{INFINITY, NoQuorumPolicy, Role, add_scores, base_name, parse_score};
 
 use super::Assigned;
@@ -201,6 +202,15 @@ impl Assigned {
 
     /// `Less` if `a` is promoted in preference to `b`.
     fn compare_promotable(&mut self, a: RscIx, b: RscIx) -> Ordering {
+        let comes_last = |instance: RscIx| {
+            let node = self.location(instance, Where::Assigned);
+            node.is_some_and(|node| self.reason_to_promote_last(instance, node).is_some())
+        };
+        let by_node = comes_last(a).cmp(&comes_last(b));
+        if by_node.is_ne() {
+            return by_node;
+        }
+
         let by_score = self[b].promotion_priority.cmp(&self[a].promotion_priority);
         if by_score.is_ne() {
             return by_score;
@@ -302,6 +312,9 @@ impl Assigned {
             if self.state(instance, false) != c.primary_role {
                 continue;
             }
+            if c.primary_role == Role::Promoted && self.is_still_replaying(instance, node) {
+                continue;
+            }
             if c.score < INFINITY {
                 self.prefer_matching(dependent, clone, node, coloc);
             }
@@ -312,6 +325,11 @@ impl Assigned {
             affected.reverse();
             self.intersect(dependent, &affected, coloc, true);
         }
+    }
+
+    /// Whether the agent reports that it has yet to complete a promotion. An address would lead clients to stale data.
+    pub(crate) fn is_still_replaying(&self, instance: RscIx, node: NodeIx) -> bool {
+        self.attr(node, &format!("{REPLAYING_PREFIX}{}", self[instance].def.id)).is_some()
     }
 
     fn assigned_score(&self, rsc: RscIx) -> i32 {

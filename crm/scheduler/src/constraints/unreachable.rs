@@ -1,10 +1,12 @@
 //! Keeps resources off nodes where clients could not reach them, unless no better node can run them.
-//! That includes a node that may be about to lose its power, where the DC holds back all starts.
+//! That includes a node whose port is closed, and one that may be about to lose its power.
+
+mod closed_ports;
+mod recalled_fences;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::{INFINITY, Role, Str, parse_score};
-use crm_graph::FENCE_RECALLED;
 
 use super::{Coloc, Constrained};
 use crate::base::{NodeIx, Reason, RscFlags, RscIx};
@@ -24,7 +26,7 @@ struct Unit {
 
 impl Constrained {
     pub(super) fn avoid_unreachable_nodes(&mut self) {
-        let mut reports = self.unreachable_reports();
+        let mut reports = self.reports_with(PREFIX);
         self.report_recalled_fences(&mut reports);
 
         // Clones come first, because they limit where the resources that need them can go.
@@ -36,7 +38,15 @@ impl Constrained {
             found.dedup();
             self.withdraw_instances(clone, &found);
         }
+        self.avoid_reported_nodes(reports);
+        self.avoid_promotions_after_recalls();
 
+        // These come last, because a node with a closed port is still better than one that is banned by now.
+        self.avoid_closed_ports();
+    }
+
+    /// `reports` are about primitives that are not cloned.
+    fn avoid_reported_nodes(&mut self, mut reports: BTreeMap<RscIx, Reports>) {
         while let Some(&first) = reports.keys().next() {
             let unit = self.unit_of(first, Role::Unknown);
             let found: Reports =
@@ -63,6 +73,30 @@ impl Constrained {
                 }
             }
         }
+    }
+
+    /// Lets the instances on the reported nodes come last in a promotion, if another node suits that role.
+    fn avoid_promotions(&mut self, clone: RscIx, reports: &Reports) {
+        let unit = self.unit_of(clone, Role::Promoted);
+        let is_better = |node: &NodeIx| {
+            reports.iter().all(|report| report.0 != *node) && self.suits(&unit, *node)
+        };
+        if !self.node_order.iter().any(is_better) {
+            return;
+        }
+        for (node, _, text) in reports {
+            self.avoided_promotions.insert((clone, *node), text.clone());
+        }
+    }
+
+    /// Why an instance that is assigned to `node` is promoted only if no other can be. One that has the role keeps it.
+    pub(crate) fn reason_to_promote_last(&self, instance: RscIx, node: NodeIx) -> Option<&Str> {
+        if self.avoided_promotions.is_empty() || self.state(instance, true) == Role::Promoted {
+            return None;
+        }
+        let container = self.node_launcher(node);
+        let host = container.and_then(|container| self[container].assigned_node());
+        self.avoided_promotions.get(&(self.top_of(instance, true), host.unwrap_or(node)))
     }
 
     /// An address whose start has failed takes the promoted role to the next node, which costs a promotion each time.
@@ -130,12 +164,13 @@ impl Constrained {
         resource.children.iter().any(|child| self.works_on(*child, node))
     }
 
-    /// The reports about a cloned resource are listed for its first instance.
-    fn unreachable_reports(&self) -> BTreeMap<RscIx, Reports> {
+    /// The reports in the node attributes with this prefix. Those about a cloned resource are listed for its first
+    /// instance.
+    fn reports_with(&self, prefix: &str) -> BTreeMap<RscIx, Reports> {
         let mut by_id: BTreeMap<&str, Reports> = BTreeMap::new();
         for node in self.node_order.iter().copied().filter(|node| self[*node].online) {
             for (name, value) in self[node].attrs.iter() {
-                let Some(id) = name.strip_prefix(PREFIX) else { continue };
+                let Some(id) = name.strip_prefix(prefix) else { continue };
                 let Unreachable { is_confirmed, reason } = Unreachable::parse(value);
                 let text = format!("clients could not reach {id} there: {reason}");
                 by_id.entry(id).or_default().push((node, is_confirmed, text.as_str().into()));
@@ -146,44 +181,6 @@ impl Constrained {
         }
         let primitives = self.reportable_primitives();
         primitives.filter_map(|rsc| Some((rsc, by_id.remove(&*self[rsc].def.id)?))).collect()
-    }
-
-    /// Adds a report for each resource that might be started on a node whose fence was recalled. A unit that
-    /// runs there completely gets none, and stays.
-    fn report_recalled_fences(&self, reports: &mut BTreeMap<RscIx, Reports>) {
-        for node in self.node_order.iter().copied() {
-            if !self[node].online || self.attr(node, FENCE_RECALLED).is_none() {
-                continue;
-            }
-
-            let name = &self[node].name;
-            let text = format!("{name} rejoined during its fence, and may still lose its power");
-            for rsc in self.reportable_primitives() {
-                if self.may_be_started_on(rsc, node) {
-                    let must_leave = self[rsc].pending_stops.contains(&node);
-                    reports.entry(rsc).or_default().push((node, must_leave, text.as_str().into()));
-                }
-            }
-        }
-    }
-
-    fn may_be_started_on(&self, rsc: RscIx, node: NodeIx) -> bool {
-        let resource = &self[rsc];
-        let is_allowed = resource.allowed.get(node).is_some_and(|slot| slot.score >= 0);
-        let keeps_running = self.works_on(rsc, node) && !resource.pending_stops.contains(&node);
-        is_allowed
-            && resource.is(RscFlags::MANAGED)
-            && !self.is_disabled(rsc)
-            && !self.follows_disabled_member(rsc)
-            && !keeps_running
-    }
-
-    fn follows_disabled_member(&self, rsc: RscIx) -> bool {
-        let Some(group) = self[rsc].parent.filter(|parent| self.is_group(*parent)) else {
-            return false;
-        };
-        let mut earlier = self[group].children.iter().take_while(|member| **member != rsc);
-        earlier.any(|member| self.is_disabled(*member))
     }
 
     fn reportable_primitives(&self) -> impl Iterator<Item = RscIx> {
@@ -252,8 +249,12 @@ impl Constrained {
 
     /// Whether the agent of a clone has given the node a promotion score.
     fn scores(&self, rsc: RscIx, node: NodeIx) -> bool {
-        let score = self.attr(node, &format!("master-{}", self[rsc].def.id)).and_then(parse_score);
-        score.is_some_and(|score| score >= 0)
-            || self[rsc].children.iter().any(|child| self.scores(*child, node))
+        self.best_score(rsc, node) >= Some(0)
+    }
+
+    fn best_score(&self, rsc: RscIx, node: NodeIx) -> Option<i32> {
+        let own = self.attr(node, &format!("master-{}", self[rsc].def.id)).and_then(parse_score);
+        let of_children = self[rsc].children.iter().map(|child| self.best_score(*child, node));
+        of_children.fold(own, Option::max)
     }
 }

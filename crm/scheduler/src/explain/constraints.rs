@@ -94,6 +94,11 @@ fn of_colocation(plan: &Ordered, at: usize, text: &str) -> Fact {
 pub(super) fn colocation(plan: &Ordered, at: usize, node: NodeIx) -> Fact {
     let coloc = &plan.colocs[at];
     let hosts = hosts(plan, coloc);
+    if hosts.contains(&node)
+        && let Some(fact) = awaits_replay(plan, at)
+    {
+        return fact;
+    }
     let relation = if coloc.score < 0 { "apart from" } else { "together with" };
 
     let mut text = format!("{relation} {}", primary_text(plan, coloc, &hosts));
@@ -131,11 +136,28 @@ pub(super) fn not_serving(plan: &Ordered, at: usize, node: NodeIx) -> Fact {
     of_colocation(plan, at, &text).leading_to(Lead::Absent(primary, node))
 }
 
-/// A colocation with the promoted role of a clone that has no promoted instance.
+/// A colocation with a promoted instance that has yet to replay its backlog.
+fn awaits_replay(plan: &Ordered, at: usize) -> Option<Fact> {
+    let coloc = &plan.colocs[at];
+    if role(plan, coloc) != Some(Role::Promoted) {
+        return None;
+    }
+    let instance = *plan[coloc.primary].children.first()?;
+    let node =
+        hosts(plan, coloc).into_iter().find(|node| plan.is_still_replaying(instance, *node))?;
+
+    let id = configured(plan, coloc.dependent);
+    let primary = &plan[coloc.primary].id;
+    let text =
+        format!("{id} waits until {primary} has replayed its backlog on {}", plan[node].name);
+    Some(Fact::new(Origin::Progress, text))
+}
+
+/// A colocation with the promoted role of a clone that has no promoted instance, or none that serves.
 pub(super) fn lacks_promoted(plan: &Ordered, at: usize) -> Option<Fact> {
     let coloc = &plan.colocs[at];
     if role(plan, coloc) != Some(Role::Promoted) || !hosts(plan, coloc).is_empty() {
-        return None;
+        return awaits_replay(plan, at);
     }
 
     let constraint = plan.colocation_source(at)?.element_id();

@@ -26,6 +26,8 @@ pub enum Origin {
     Resource,
     /// What the resource and the node are: a fence device does not run on a guest node, for example.
     Design,
+    /// Work that ends by itself, so nothing needs a change.
+    Progress,
     /// Two nodes have the same score.
     Tie,
     /// Background, which is no cause by itself.

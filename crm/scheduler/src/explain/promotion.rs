@@ -164,6 +164,10 @@ fn refusal(plan: &Ordered, instance: RscIx, node: NodeIx) -> Vec<Fact> {
         return vec![Fact::new(Origin::Setting, "promoted-max is 0").until(change)];
     };
 
+    if let Some(reason) = plan.reason_to_promote_last(instance, node) {
+        return vec![Fact::new(Origin::Node, reason.to_string()).on(node)];
+    }
+
     let (own, best) = (plan[instance].promotion_priority, plan[rival].promotion_priority);
     let comparison = match own == best {
         true => "the same promotion score, and comes first or has the role already".to_owned(),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use cib_model::{Role, Str};
 
 use super::change::Change;
+use super::fact::Origin;
 use super::parts::{collective, configured, is_guest_connection};
 use super::question::{Findings, Goal};
 use super::subject::{Subject, runs_on};
@@ -45,6 +46,9 @@ impl Search<'_> {
     pub(super) fn run(&self, findings: &Findings) -> Found {
         let (before, id) = (self.subject.plan, &self.subject.name);
         let mut found = Found::default();
+        if findings.causes.iter().any(|fact| fact.origin == Origin::Progress) {
+            return found;
+        }
 
         for change in self.singles(findings) {
             let changes = [change.clone()];

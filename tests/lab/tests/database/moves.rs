@@ -45,6 +45,13 @@ fn a_planned_move_waits_for_a_backlog_and_a_failover_does_not_interrupt_its_repl
     });
     assert_eq!(db.must_sql("node2", "select pg_is_in_recovery()"), "t");
 
+    // The address would lead to a server that lacks acknowledged commits.
+    assert!(!db.must_sh("node2", "ip address").contains(&format!("{}/", Database::ADDRESS)));
+    assert_mentions(
+        &db.must("node2", "explain pg-address"),
+        &["has replayed its backlog on node2"],
+    );
+
     drop(slow);
     db.wait_for_writes();
     assert_eq!(db.lost("node2").unwrap(), [0; 0]);

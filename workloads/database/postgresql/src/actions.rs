@@ -219,7 +219,7 @@ pub(super) fn promote(context: &Context) -> Result<(), Failure> {
     match settle(context, &Order::Promote, context.timeout())? {
         Status::Primary => Ok(()),
         // After a timeout the cluster would restart the server, which would have to repeat its replay. So the supervisor
-        // completes the promotion by itself, and a monitor reports if that fails.
+        // completes the promotion by itself, and a monitor reports if that fails. The address waits for it.
         Status::Replaying => Ok(()),
         Status::Failed { reason, .. } => Err(Failure::generic(format!("Not promoted: {reason}"))),
         _ => Err(Failure::generic("The promotion has not finished")),

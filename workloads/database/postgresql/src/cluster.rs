@@ -43,6 +43,10 @@ fn problem_name(id: &str) -> String {
     format!("{}{id}", cib_model::PROBLEM_PREFIX)
 }
 
+fn replaying_name(id: &str) -> String {
+    format!("{}{id}", cib_model::reachability::REPLAYING_PREFIX)
+}
+
 /// Removes this node's attributes for a stopped instance.
 pub(super) fn withdraw(id: &str) -> Result<(), crm_ipc::Error> {
     let public = [
@@ -51,6 +55,7 @@ pub(super) fn withdraw(id: &str) -> Result<(), crm_ipc::Error> {
         names::request(id),
         names::unready(id),
         problem_name(id),
+        replaying_name(id),
     ];
     let public = public.into_iter().map(|name| update(name, None, false));
     let private =
@@ -168,6 +173,7 @@ struct Published {
     at: Instant,
     report: Report,
     score: Option<u32>,
+    replays_long: bool,
 }
 
 impl Published {
@@ -183,6 +189,7 @@ impl Published {
             update(names::read_score(id), stamped.read_score.map(|score| score.to_string()), false),
             update(names::unready(id), stamped.unready, false),
             update(problem_name(id), stamped.problem, false),
+            update(replaying_name(id), self.replays_long.then(|| "true".to_owned()), false),
         ])
     }
 }
@@ -449,6 +456,7 @@ impl Cluster {
         &mut self,
         report: &Report,
         score: Option<u32>,
+        replays_long: bool,
         is_missing: bool,
     ) -> anyhow::Result<()> {
         let amender = self.amender();
@@ -460,6 +468,7 @@ impl Cluster {
         let is_current = |last: &Published| {
             let is_recent = last.at.elapsed() < REPORT_EVERY && report.final_for.is_none();
             last.score == score
+                && last.replays_long == replays_long
                 && last.at.elapsed() < REFRESH
                 && (last.report == *report
                     || (is_recent && essence(&last.report) == essence(report)))
@@ -468,7 +477,7 @@ impl Cluster {
             return Ok(());
         }
 
-        let next = Published { at: Instant::now(), report: report.clone(), score };
+        let next = Published { at: Instant::now(), report: report.clone(), score, replays_long };
         self.ask(&next.request(&self.id))?;
         *published = Some(next);
         Ok(())

@@ -578,7 +578,8 @@ impl Supervisor {
         let mut is_published = false;
         if let Some(shared) = &shared {
             let is_missing = !shared.reports.contains_key(&self.node);
-            match self.cluster.publish(&report, score, is_missing) {
+            let replays_long = self.monitor.lock().replays_long();
+            match self.cluster.publish(&report, score, replays_long, is_missing) {
                 Ok(_) => is_published = true,
                 Err(error) => self.note_error(&error),
             }

@@ -18,6 +18,8 @@ use crate::{Health, Position, Report, Role, State};
 const STEP_TIME_MAX: Duration = Duration::from_secs(120);
 /// A replay counts as advancing for this long after its last record. The member itself fails a stalled one no sooner.
 const REPLAY_TIME: Duration = Duration::from_secs(15);
+/// A promotion that replays for longer holds back the primary's address. That costs a plan, which a short one is spared.
+const SHORT_REPLAY: Duration = Duration::from_secs(2);
 
 /// A supervisor outlives a package upgrade, so the encoding must stay backward compatible.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,7 +31,7 @@ pub enum Status {
     Primary,
     /// A promotion or demotion is in progress.
     Changing,
-    /// A promotion is in progress, and waits for a replay that advances.
+    /// A promotion is in progress, and waits for a long replay that advances.
     Replaying,
     Failed {
         reason: String,
@@ -67,6 +69,10 @@ pub struct Monitor {
     /// The position of the latest step, and when a promotion has last seen it advance.
     position: Option<Position>,
     replayed_at: Option<Duration>,
+    /// When that promotion has first seen it advance.
+    replaying_since: Option<Duration>,
+    /// Whether the cluster has been told of [`Monitor::replays_long`].
+    is_replay_published: bool,
 }
 
 impl Monitor {
@@ -74,6 +80,7 @@ impl Monitor {
     pub fn order(&mut self, role: Role) {
         self.status = Status::Changing;
         self.replayed_at = None;
+        self.replaying_since = None;
         self.pending_orders = self.pending_orders.saturating_add(1);
         self.is_primary |= role == Role::Primary;
     }
@@ -93,9 +100,17 @@ impl Monitor {
         let earlier = std::mem::replace(&mut self.position, report.position);
         if !report.is_promoted || report.state == State::Primary {
             self.replayed_at = None;
+            self.replaying_since = None;
         } else if earlier.is_some() && report.position > earlier {
             self.replayed_at = Some(now);
+            self.replaying_since.get_or_insert(now);
         }
+    }
+
+    /// Whether the cluster has to hold back the primary's address. The promotion may be reported as done before the
+    /// replay is, and clients would then read stale data there.
+    pub fn replays_long(&self) -> bool {
+        self.replaying_since.is_some_and(|since| self.stepped_at >= since + SHORT_REPLAY)
     }
 
     /// The duration of the driver's present step.
@@ -126,6 +141,9 @@ impl Monitor {
             }
             return;
         }
+        if publication == Publication::Done {
+            self.is_replay_published = self.replays_long();
+        }
 
         self.is_primary &= *health != Health::Is(Role::Standby);
         self.status = match health {
@@ -149,6 +167,7 @@ impl Monitor {
         } else if self.step_time(now) >= STEP_TIME_MAX {
             failed("the supervisor is hung".to_owned(), false)
         } else if self.status == Status::Changing
+            && self.is_replay_published
             && self.replayed_at.is_some_and(|at| now < at + REPLAY_TIME)
         {
             Status::Replaying
@@ -202,17 +221,20 @@ mod tests {
     fn a_promotion_counts_as_replaying_only_while_its_position_advances() {
         let mut monitor = Monitor::default();
         monitor.order(Role::Primary);
+        monitor.order_delivered();
         let mut status_at = |second, offset| {
             let now = Duration::from_secs(second);
             let position = Some(Position { timeline: 1, offset });
             monitor.step_begins(now);
             monitor.track_replay(now, &Report { is_promoted: true, position, ..Report::default() });
-            monitor.status(now, Faults::default())
+            monitor.step_ended(&Health::Changing, Publication::Done);
+            (monitor.status(now, Faults::default()), monitor.replays_long())
         };
 
-        assert_eq!(status_at(0, 100), Status::Changing);
-        assert_eq!(status_at(900, 200), Status::Replaying);
-        assert_eq!(status_at(920, 200), Status::Changing);
+        assert_eq!(status_at(0, 100), (Status::Changing, false));
+        assert_eq!(status_at(1, 150), (Status::Changing, false));
+        assert_eq!(status_at(900, 200), (Status::Replaying, true));
+        assert_eq!(status_at(920, 200), (Status::Changing, true));
     }
 
     #[test]

@@ -13,10 +13,11 @@ use crm_procedures::workload;
 use database_replication::{Report, names};
 
 use crate::primitives::{databases, settings_of};
+use cib_model::reachability::REPLAYING_PREFIX;
 
 const PASSWORDS: [&str; 3] = ["password", "follow_password", "pooler_password"];
 
-fn attributes_of(id: &str) -> [String; 7] {
+fn attributes_of(id: &str) -> [String; 8] {
     [
         names::report(id),
         names::request(id),
@@ -25,6 +26,7 @@ fn attributes_of(id: &str) -> [String; 7] {
         names::score(id),
         names::read_score(id),
         format!("{PROBLEM_PREFIX}{id}"),
+        format!("{REPLAYING_PREFIX}{id}"),
     ]
 }
 
