@@ -8,8 +8,8 @@ use std::fmt;
 /// Prefix of the attribute's name.
 pub const PREFIX: &str = "#unreachable-";
 
-/// Prefix of the attribute with which a node reports that a port of a resource is closed there. Its value is a suspected
-/// [`Unreachable`].
+/// Prefix of the attribute with which a node reports that a port of a resource is closed there. Its value is an
+/// [`Unreachable`], which is confirmed if the clients use that port.
 pub const CLOSED_PORT_PREFIX: &str = "#closed-port-";
 
 /// Prefix of the attribute with which an agent reports that an instance counts as promoted, but cannot serve that role

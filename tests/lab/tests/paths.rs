@@ -102,7 +102,7 @@ fn a_failover_avoids_a_closed_port() {
     cluster.wait("a client is served", || {
         cluster.sh(CLIENT, "curl -sf --noproxy '*' -m 3 http://10.77.0.100:8080/").is_ok()
     });
-    assert!(cluster.must("node2", "explain www-ip").contains("TCP port 8080 is closed"));
+    assert!(cluster.must("node2", "explain www-server").contains("TCP port 8080 is closed"));
 }
 
 #[test]

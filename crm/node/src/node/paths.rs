@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cib_model::reachability::{CLOSED_PORT_PREFIX, Unreachable};
 use crm_api::faults::LINK_DOWN;
 use crm_api::inquiry::{Answer, Question};
-use crm_readiness::paths::{self, Closed, Effect as E, Findings, Input, Port, Tried};
+use crm_readiness::paths::{self, Closed, Effect as E, Findings, Input, Port, Purpose, Tried};
 use crm_servers::report::{self, ANSWER_PREFIX, AnswerReport};
 use membership_base::{Feature, Instant, NodeId};
 
@@ -69,9 +69,12 @@ impl Node {
     /// Tells the scheduler which services would not be reached here. That also depends on the other members' findings.
     pub(super) fn observe_closed_ports(&mut self) {
         let mut values = BTreeMap::new();
-        for closed in self.defective_ports() {
+        let mut all = self.defective_ports();
+        all.sort_by_key(|closed| closed.purpose != Purpose::Clients);
+        for closed in all {
             let reason = format!("{} is closed", closed.port);
-            let report = Unreachable { is_confirmed: false, reason: &reason };
+            let report =
+                Unreachable { is_confirmed: closed.purpose == Purpose::Clients, reason: &reason };
             values.entry(closed.service).or_insert(report.to_string());
         }
         self.observe_if_changed(Observed { prefix: CLOSED_PORT_PREFIX, private: false, values });

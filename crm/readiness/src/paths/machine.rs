@@ -18,6 +18,9 @@ const SETTLE: Duration = Duration::from_secs(3);
 const FLIGHT: Duration = Duration::from_millis(200);
 /// For a step that waits for the driver or for other members. `firewall-cmd` takes seconds on a small host.
 const STEP_TIMEOUT: Duration = Duration::from_secs(8);
+/// How long the ports of a server that runs nowhere are still tried, unless a node is missing. That covers its restart.
+/// A node that has joined since does not know them, so a lasting difference would look like a defect.
+const PORTS_KEPT: Duration = Duration::from_secs(120);
 /// A member that gets to this round has a new finding.
 const ROUND_OF_NEWS: u8 = 2;
 
@@ -96,8 +99,8 @@ pub struct Paths<R> {
     others: Vec<String>,
     is_enabled: bool,
     needs: Vec<Need>,
-    /// The ports on which each ordinary server has last listened. Its recovery needs them after its node is lost.
-    server_ports: BTreeMap<String, BTreeSet<Port>>,
+    /// The ports on which each ordinary server has last listened, and when. Its recovery needs them.
+    server_ports: BTreeMap<String, (BTreeSet<Port>, Instant)>,
     /// The requests for the next trial. The node bounds their number.
     requests: Vec<(R, Vec<Need>)>,
     running: Option<Running<R>>,
@@ -234,17 +237,33 @@ impl<R> Paths<R> {
         }
     }
 
-    fn begin(&mut self, now: Instant, mut listening: BTreeMap<String, BTreeSet<Port>>) {
-        listening.retain(|_, ports| !ports.is_empty());
-        let mut earlier = std::mem::replace(&mut self.server_ports, listening);
+    fn note_server_ports(&mut self, now: Instant, mut listening: BTreeMap<String, BTreeSet<Port>>) {
+        let mut earlier = std::mem::take(&mut self.server_ports);
+        for need in self.needs.iter().filter(|need| need.ports.is_empty()) {
+            let is_present = |node: &String| *node == self.local || self.others.contains(node);
+            let lacks_node = !need.nodes.iter().all(is_present);
+
+            if let Some(ports) = listening.remove(&need.service)
+                && !ports.is_empty()
+            {
+                self.server_ports.insert(need.service.clone(), (ports, now));
+            } else if let Some((ports, seen_at)) = earlier.remove(&need.service)
+                && (lacks_node || now.since(seen_at) < PORTS_KEPT)
+            {
+                self.server_ports.insert(need.service.clone(), (ports, seen_at));
+            }
+        }
+    }
+
+    fn begin(&mut self, now: Instant, listening: BTreeMap<String, BTreeSet<Port>>) {
+        self.note_server_ports(now, listening);
         let mut needs = Vec::new();
         for need in &self.needs {
-            if let Some(ports) = earlier.remove(&need.service) {
-                self.server_ports.entry(need.service.clone()).or_insert(ports);
-            }
             match self.server_ports.get(&need.service) {
                 _ if !need.ports.is_empty() => needs.push((None, need.clone())),
-                Some(ports) => needs.push((None, Need { ports: ports.clone(), ..need.clone() })),
+                Some((ports, _)) => {
+                    needs.push((None, Need { ports: ports.clone(), ..need.clone() }))
+                }
                 None => {}
             }
         }

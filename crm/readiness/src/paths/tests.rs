@@ -234,15 +234,20 @@ fn each_firewall_has_its_command() {
 }
 
 #[test]
-fn the_port_of_a_server_that_is_lost_is_still_tried() {
-    let mut bench = Bench::new();
-    bench.trial(|_, port, _| port.number != 80);
-    let closed = bench.closed();
-    assert_eq!(closed.len(), 1);
+fn the_port_of_a_stopped_server_is_tried_for_a_while_or_until_its_node_is_back() {
+    for (others, is_kept) in [(&["b", "c"][..], false), (&["b"], true)] {
+        let mut bench = Bench::new();
+        bench.trial(|_, port, _| port.number != 80);
 
-    bench.server_ports.clear();
-    bench.trial(|_, port, _| port.number != 80);
-    assert_eq!(bench.closed(), closed);
-    bench.trial(|_, _, _| true);
-    assert_eq!(bench.closed(), [""; 0]);
+        bench.server_ports.clear();
+        let others = others.iter().map(|node| node.to_string()).collect();
+        bench.paths.handle(bench.now, Input::Members { local: "a".to_owned(), others });
+        bench.trial(|_, port, _| port.number != 80);
+        assert_eq!(bench.closed().len(), 1);
+
+        for _ in 0..5 {
+            bench.trial(|_, port, _| port.number != 80);
+        }
+        assert_eq!(bench.closed().len(), usize::from(is_kept));
+    }
 }

@@ -312,11 +312,11 @@ impl Assigned {
             if self.state(instance, false) != c.primary_role {
                 continue;
             }
-            if c.primary_role == Role::Promoted && self.is_still_replaying(instance, node) {
-                continue;
-            }
             if c.score < INFINITY {
                 self.prefer_matching(dependent, clone, node, coloc);
+            }
+            if c.primary_role == Role::Promoted && self.is_still_replaying(instance, node) {
+                continue;
             }
             affected.push(Assignment { node, score: self.assigned_score(instance) });
         }

@@ -40,8 +40,6 @@ impl Constrained {
         }
         self.avoid_reported_nodes(reports);
         self.avoid_promotions_after_recalls();
-
-        // These come last, because a node with a closed port is still better than one that is banned by now.
         self.avoid_closed_ports();
     }
 
@@ -75,17 +73,22 @@ impl Constrained {
         }
     }
 
-    /// Lets the instances on the reported nodes come last in a promotion, if another node suits that role.
+    /// Lets the instances on the reported nodes come last in a promotion, if another node suits that role. Against a
+    /// report that is not confirmed, that node also needs as good a promotion score.
     fn avoid_promotions(&mut self, clone: RscIx, reports: &Reports) {
         let unit = self.unit_of(clone, Role::Promoted);
-        let is_better = |node: &NodeIx| {
+        let mut others = self.node_order.to_vec();
+        others.retain(|node| {
             reports.iter().all(|report| report.0 != *node) && self.suits(&unit, *node)
-        };
-        if !self.node_order.iter().any(is_better) {
+        });
+        let Some(best) = others.iter().map(|node| self.best_score(clone, *node)).max() else {
             return;
-        }
-        for (node, _, text) in reports {
-            self.avoided_promotions.insert((clone, *node), text.clone());
+        };
+
+        for (node, is_confirmed, text) in reports {
+            if *is_confirmed || best >= self.best_score(clone, *node) {
+                self.avoided_promotions.insert((clone, *node), text.clone());
+            }
         }
     }
 

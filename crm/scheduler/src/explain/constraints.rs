@@ -139,7 +139,7 @@ pub(super) fn not_serving(plan: &Ordered, at: usize, node: NodeIx) -> Fact {
 /// A colocation with a promoted instance that has yet to replay its backlog.
 fn awaits_replay(plan: &Ordered, at: usize) -> Option<Fact> {
     let coloc = &plan.colocs[at];
-    if role(plan, coloc) != Some(Role::Promoted) {
+    if role(plan, coloc) != Some(Role::Promoted) || coloc.score < INFINITY {
         return None;
     }
     let instance = *plan[coloc.primary].children.first()?;

@@ -65,8 +65,8 @@ pub(super) fn rejection(error: &sql::Error) -> Option<Rejection> {
     /// Authorization, resources, an object's state or locks, and cancellation.
     const HARMLESS_CODES: [&str; 5] = ["28", "53", "55", "57014", "57P01"];
     const UNDEFINED_FILE: &str = "58P01";
-    /// An invalid directory, a missing file, and the internal errors, which include corrupt data.
-    const DAMAGE_CODES: [&str; 3] = ["22023", UNDEFINED_FILE, "XX"];
+    /// An invalid directory, a missing file, corrupt data, and a corrupt index.
+    const DAMAGE_CODES: [&str; 4] = ["22023", UNDEFINED_FILE, "XX001", "XX002"];
 
     let sql::Error::Server { code, message } = error else { return None };
     if HARMLESS_CODES.iter().any(|prefix| code.starts_with(prefix)) {
@@ -76,7 +76,7 @@ pub(super) fn rejection(error: &sql::Error) -> Option<Rejection> {
     let mut words = message.split(|c: char| !c.is_ascii_alphanumeric() && c != '/');
     let names_data_file =
         words.any(|word| word.starts_with("base/") || word.starts_with("global/"));
-    let has_damage_code = DAMAGE_CODES.iter().any(|prefix| code.starts_with(prefix));
+    let has_damage_code = DAMAGE_CODES.contains(&code.as_str());
     Some(Rejection {
         reason: message.clone(),
         is_damage: is_damage(message) || (names_data_file && has_damage_code),

@@ -1,7 +1,7 @@
 //! A recovery avoids a node on which a port of the service is closed.
 //!
-//! The nodes only stand in for the clients when they try a port. So such a report moves nothing that runs, and an
-//! operator's order outranks it.
+//! The nodes only stand in for the clients when they try a port. So such a report bans no node and moves nothing that
+//! runs, and an operator's order outranks it.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +9,13 @@ use cib_model::reachability::CLOSED_PORT_PREFIX;
 use cib_model::{INFINITY, Role};
 
 use super::{Reports, Unit};
-use crate::base::{NodeIx, RscIx};
+use crate::base::{NodeIx, Reason, RscIx};
 use crate::constraints::Constrained;
 
 /// An agent gives a promotion score this high only to claim the role, as for a switchover.
 const CLAIM_MIN: i32 = INFINITY / 2;
+/// For the nodes with open ports. It outweighs the usual preferences, but no move.
+const OPEN_SCORE: i32 = INFINITY / 10;
 
 impl Constrained {
     pub(super) fn avoid_closed_ports(&mut self) {
@@ -36,15 +38,39 @@ impl Constrained {
         }
 
         for (clone, mut found) in of_promotables {
-            let unit = self.unit_of(clone, Role::Promoted);
-            found.retain(|report| !self.is_ordered_to(&unit, report.0));
+            found.retain(|report| !self.is_promotion_ordered(clone, report.0));
             self.avoid_promotions(clone, &found);
         }
-        for (rsc, found) in &mut of_primitives {
-            let unit = self.unit_of(*rsc, Role::Unknown);
-            found.retain(|report| !self.is_ordered_to(&unit, report.0));
+        while let Some(&first) = of_primitives.keys().next() {
+            let unit = self.unit_of(first, Role::Unknown);
+            let found = unit.members.iter().filter_map(|rsc| of_primitives.remove(rsc)).flatten();
+            self.prefer_open_nodes(first, &unit, &found.collect());
         }
-        self.avoid_reported_nodes(of_primitives);
+    }
+
+    /// A node on which a part of the unit works gets the score too, so that this part stays.
+    fn prefer_open_nodes(&mut self, rsc: RscIx, unit: &Unit, reports: &Reports) {
+        let Some((closed, _, reason)) = reports.first() else { return };
+        let text = format!("it avoids {}, because {reason}", self[*closed].name);
+
+        for node in self.node_order.clone() {
+            let is_open = reports.iter().all(|report| report.0 != node);
+            let is_allowed = self[rsc].allowed.score(node).is_some_and(|score| score >= 0);
+            if is_allowed && (is_open || self.has_part_on(unit, node)) {
+                let why = Reason::Unreachable(text.as_str().into());
+                self.resource_location(rsc, Some(node), OPEN_SCORE, why);
+            }
+        }
+    }
+
+    fn has_part_on(&self, unit: &Unit, node: NodeIx) -> bool {
+        let is_promoted_there = |instance: &RscIx| {
+            self.state(*instance, true) == Role::Promoted && self.works_on(*instance, node)
+        };
+        let promotables = unit.clones.iter().filter(|(_, is_promoted)| *is_promoted);
+        let mut instances = promotables.flat_map(|(clone, _)| &self[*clone].children);
+
+        unit.members.iter().any(|rsc| self.works_on(*rsc, node)) || instances.any(is_promoted_there)
     }
 
     /// The resources that must run with an instance of a clone, such as its address. A group is named by its first member.
@@ -60,15 +86,13 @@ impl Constrained {
     }
 
     /// Whether a move or a switchover asks for this node.
-    fn is_ordered_to(&self, unit: &Unit, node: NodeIx) -> bool {
-        let is_moved = |rsc: RscIx| {
-            let mut locations = self.constraints_of(rsc).locations.iter();
+    fn is_promotion_ordered(&self, clone: RscIx, node: NodeIx) -> bool {
+        let is_moved = |rsc: &RscIx| {
+            let mut locations = self.constraints_of(*rsc).locations.iter();
             locations.any(|at| self.locations[*at].nodes.contains(&(node, INFINITY)))
         };
-        let is_claimed = |clone: RscIx| self.best_score(clone, node) >= Some(CLAIM_MIN);
-
-        let mut promoted = unit.clones.iter().filter(|(_, is_promoted)| *is_promoted);
-        unit.members.iter().any(|rsc| is_moved(*rsc))
-            || promoted.any(|(clone, _)| is_moved(*clone) || is_claimed(*clone))
+        let followers = self.unit_of(clone, Role::Promoted).members;
+        self.best_score(clone, node) >= Some(CLAIM_MIN)
+            || followers.iter().chain([&clone]).any(is_moved)
     }
 }

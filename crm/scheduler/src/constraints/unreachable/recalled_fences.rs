@@ -43,7 +43,7 @@ impl Constrained {
     /// An instance that such a node has only demoted keeps running there.
     pub(super) fn avoid_promotions_after_recalls(&mut self) {
         let recalled = self.recalled_nodes().into_iter();
-        let reports = Reports::from_iter(recalled.map(|(node, text)| (node, false, text)));
+        let reports = Reports::from_iter(recalled.map(|(node, text)| (node, true, text)));
         if reports.is_empty() {
             return;
         }
