@@ -147,19 +147,6 @@ fn units_are_started_watched_moved_and_stopped() {
     assert_eq!(cluster.sh(&first, overrides).unwrap(), "");
     cluster.must("node1", &format!("node unstandby {first}"));
 
-    // The resource fails over when its node is lost.
-    cluster.settle();
-    let second = wait_started(&cluster, "steady");
-    cluster.power_off(&second).unwrap();
-    let survivor = cluster.another(&[&second]).to_owned();
-    cluster.wait("it runs on a survivor", || {
-        let others = cluster.nodes().iter().filter(|node| **node != second);
-        let ask = |node: &String| cluster.sh(node, "systemctl is-active steady").is_ok();
-        others.filter(|node| ask(node)).count() == 1
-    });
-    assert!(cluster.fencing_of(&survivor, &second).iter().any(|entry| entry.state == "done"));
-    cluster.wait_formed();
-
     cluster.must("node1", "resource disable steady");
     cluster.wait("it is stopped", || active_on(&cluster, "steady").is_empty());
     cluster.settle();

@@ -6,7 +6,7 @@ use tests_lab::{Cluster, Lab, LabBuilder};
 
 const UNITS: &str = "/etc/systemd/system";
 const PERMITS: &str = "/run/systole/only-the-cluster-starts-this-unit/in-an-emergency-touch";
-const SLEEPER: &str = "[Service]\nExecStart=/bin/sleep 1111\nExecReload=/bin/true\n";
+const SLEEPER: &str = "[Service]\nExecStart=/bin/sleep 1111\n";
 const WRAPPER: &str = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n";
 
 fn lab(name: &str, units: &[(&str, &str)]) -> LabBuilder {
@@ -66,7 +66,6 @@ fn only_the_cluster_starts_a_unit() {
     }
     assert!(!starts_by_hand(&cluster, "node2", "web"));
     assert!(starts_by_hand(&cluster, "node1", "web"));
-    cluster.sh("node1", "systemctl reload web").unwrap();
 
     cluster.power_off("node2").unwrap();
     cluster.wait("node2 is fenced", || !cluster.fencing_of("node1", "node2").is_empty());

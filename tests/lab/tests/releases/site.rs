@@ -21,6 +21,9 @@ services:
     x-systole: {address: 10.77.0.101, nodes: [node1, node2, node3]}
 ";
 
+const QUEUE_UNIT: &str =
+    "[Service]\nExecStart=/bin/sleep 1111\n[Install]\nWantedBy=multi-user.target\n";
+
 /// The packaged units run whichever program is installed.
 fn lab(earlier: &Path, tools: &Path) -> LabBuilder {
     let drop_in = |hosts: &str, verb: &str| {
@@ -38,6 +41,7 @@ fn lab(earlier: &Path, tools: &Path) -> LabBuilder {
         .persistent("/var/lib/systole-containers")
         .systemd()
         .unit("systole.service.d/program.conf", &drop_in("node*", "daemon"))
+        .unit("queue.service", QUEUE_UNIT)
         .unit("systole-remote.service", REMOTE_UNIT)
         .unit("systole-remote.service.d/program.conf", &drop_in(FAR, "remote"))
         .link(wanted, "../systole-remote.service");
@@ -140,8 +144,12 @@ fn container(db: &Database) -> Option<(String, [String; 3])> {
     })
 }
 
+fn nodes_with_queue(db: &Database) -> usize {
+    db.nodes().iter().filter(|node| db.sh(node, "systemctl is-active queue").is_ok()).count()
+}
+
 /// The container's own node is upgraded in maintenance mode, so that this version's agent and DC find the container
-/// that the earlier one has created.
+/// that the earlier one has created. A database is under load meanwhile, and a managed unit is enabled.
 #[test]
 #[ignore = "needs root and packages"]
 fn a_container_of_an_earlier_version_keeps_running_and_keeps_its_image() {
@@ -150,6 +158,10 @@ fn a_container_of_an_earlier_version_keeps_running_and_keeps_its_image() {
     let groups = ControlGroups::default();
     let db = &Database::start(lab(&earlier, directory.path()), "").unwrap();
     deploy_application(db, directory.path());
+    db.must("node1", "resource create queue systemd:queue op monitor interval=5s --wait=60");
+    for node in db.nodes() {
+        db.must_sh(node, "systemctl enable queue");
+    }
     db.wait_redundant();
     groups.note(db);
 
@@ -167,6 +179,7 @@ fn a_container_of_an_earlier_version_keeps_running_and_keeps_its_image() {
         db.wait_formed();
         db.must_sh(node, "crm_resource --wait");
         assert_eq!(container(db), Some((host.clone(), original.clone())), "after {node}");
+        assert_eq!(nodes_with_queue(db), 1, "after {node}");
     };
     for node in db.nodes().iter().filter(|node| **node != host) {
         upgrade(node);
@@ -180,8 +193,18 @@ fn a_container_of_an_earlier_version_keeps_running_and_keeps_its_image() {
     upgrade(&host);
     db.must(&host, "property set maintenance-mode=false");
     db.must_sh(&host, "crm_resource --wait");
-    db.wait_redundant();
+    let primary = db.wait_redundant();
     assert_eq!(container(db), Some((host.clone(), original.clone())));
+    assert_eq!(db.lost(&primary).unwrap(), [0; 0]);
+
+    // The unit has got its guard without a restart of the cluster.
+    for node in db.nodes() {
+        db.until("the unit is guarded", || {
+            db.sh(node, "systemctl show -p DropInPaths queue | grep systole-guard").is_ok()
+        });
+        db.must_sh(node, "systemctl start queue");
+    }
+    assert_eq!(nodes_with_queue(db), 1);
 
     db.must(&host, "app restart shop");
     groups.note(db);

@@ -148,7 +148,7 @@ fn kill(site: &Site, name: &str, node: &str) -> String {
 fn lose_host(site: &Site, node: &str) {
     site.power_off(node).unwrap();
     let survivor = site.wait_served(Some(node), |other| other != node);
-    assert!(!site.fencing_of(&survivor, node).is_empty());
+    assert!(site.fencing_of(&survivor, node).iter().any(|entry| entry.state == "done"));
 
     // The fence switches the host on again.
     site.wait_formed();
