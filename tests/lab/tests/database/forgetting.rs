@@ -108,6 +108,7 @@ fn a_standby_with_damaged_files_heals() {
     restart_after(":");
     restart_after("sed -i s/serial=/serial=9/ state.json; truncate -s 20 progress.json");
     restart_after("truncate -s 20 server.key");
+    restart_after("truncate -s 0 data/pg_wal/????????????????????????");
     assert_eq!(copies(&db, &node), before, "{}", db.logs());
 
     restart_after("printf XXXX | dd of=data/global/pg_control bs=1 seek=24 conv=notrunc");
@@ -142,7 +143,7 @@ fn a_standby_heals_although_the_servers_speak_german() {
     assert!(after_gap > before, "{}", db.logs());
 
     stop_instance(&db, &standby);
-    db.must_sh(&standby, &format!("truncate -s 0 {HOME}/data/pg_wal/0*"));
+    db.must_sh(&standby, &format!("echo damaged >{HOME}/data/global/pg_filenode.map"));
     start_instance(&db, &standby);
     db.wait_redundant();
     assert!(copies(&db, &standby) > after_gap, "{}", db.logs());

@@ -101,6 +101,7 @@ impl Postmaster {
         if role == Role::Standby {
             let wal = directory.wal()?;
             wal.forget_skips()?;
+            wal.restore_lengths()?;
             wal.complete_first_segment()?;
             directory.mark_as_standby()?;
             let control = Control::read(installation, data)?;

@@ -149,6 +149,19 @@ impl Wal {
         segments.chain(self.histories.iter().map(|timeline| self.history_file(*timeline))).collect()
     }
 
+    /// Fills up segments that a damaged file system has cut short. A standby streams into such a file as it is, and then
+    /// fails for ever to read its last page.
+    pub(super) fn restore_lengths(&self) -> anyhow::Result<()> {
+        for path in self.segments.iter().map(|segment| self.segment_file(*segment)) {
+            if fs::metadata(&path).is_ok_and(|file| file.len() < self.segment_bytes) {
+                let file = File::options().write(true).open(&path);
+                file.and_then(|file| file.set_len(self.segment_bytes))
+                    .with_context(|| format!("cannot extend {}", path.display()))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Makes the next promotion from `current` begin `timeline`.
     pub(super) fn skip_to(&self, current: u32, timeline: u32) -> anyhow::Result<()> {
         let missing = (current + 1..timeline).filter(|skipped| !self.histories.contains(skipped));
