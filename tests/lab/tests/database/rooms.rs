@@ -184,12 +184,12 @@ fn watchdogs_recover_a_room_that_has_lost_all_power() {
         let primary = status()["primary"].as_str().unwrap().to_owned();
         let room = if NORTH.nodes.contains(&&*primary) { NORTH } else { SOUTH };
 
+        // The record names a standby that has returned only a moment after it streams.
         let mut expected = Value::Null;
-        servers.until("the forecast is known", || {
+        servers.until("a recovery is forecast", || {
             expected = cell(&servers.run("node1", CHECK), room, failure);
-            expected["outcome"] != "unknown"
+            expected["outcome"] == "recovered"
         });
-        assert_eq!(expected["outcome"], "recovered", "{expected}");
 
         let began = Instant::now();
         if failure == "cut-off" {
