@@ -48,15 +48,20 @@ pub(super) fn ask(
     if !cluster.is_live() {
         return Ok(None);
     }
-    let answers = match cluster.ask(Request::inquiry(question)) {
-        Ok(Response::Answers(answers)) => answers,
-        Ok(other) => bail!("unexpected response from the daemon: {other:?}"),
-        Err(error) if is_unavailable(&error) => return Ok(None),
-        Err(error) => return Err(error),
+    match answers_to(cluster, question) {
+        Err(error) if is_unavailable(&error) => Ok(None),
+        answers => answers.map(Some),
+    }
+}
+
+fn answers_to(cluster: &mut Cluster, question: &Question) -> anyhow::Result<Vec<NodeAnswer>> {
+    let answers = match cluster.ask(Request::inquiry(question))? {
+        Response::Answers(answers) => answers,
+        other => bail!("unexpected response from the daemon: {other:?}"),
     };
 
     let decode = |answer: Encoded| answer.decode().ok_or(Silence::EarlierRelease);
-    Ok(Some(answers.into_iter().map(|(node, answer)| (node, answer.and_then(decode))).collect()))
+    Ok(answers.into_iter().map(|(node, answer)| (node, answer.and_then(decode))).collect())
 }
 
 /// Asks all cluster nodes about their hosts.
@@ -111,8 +116,20 @@ pub fn calls(
     cluster: &mut Cluster,
     calls: &[Call],
 ) -> anyhow::Result<Option<Vec<Result<Outcome, Silence>>>> {
-    let Some(answers) = ask(cluster, &Question::Calls(calls.to_vec()))? else { return Ok(None) };
+    let answers = ask(cluster, &Question::Calls(calls.to_vec()))?;
+    Ok(answers.map(|answers| in_order_of(calls, answers)))
+}
 
+/// As [`calls`], for a command that cannot do without the results. It fails with the daemon's reason for a refusal.
+pub(crate) fn required_calls(
+    cluster: &mut Cluster,
+    calls: &[Call],
+) -> anyhow::Result<Vec<Result<Outcome, Silence>>> {
+    let answers = answers_to(cluster, &Question::Calls(calls.to_vec()))?;
+    Ok(in_order_of(calls, answers))
+}
+
+fn in_order_of(calls: &[Call], answers: Vec<NodeAnswer>) -> Vec<Result<Outcome, Silence>> {
     let mut outcomes = BTreeMap::new();
     let mut silences = BTreeMap::new();
     for (node, answer) in answers {
@@ -128,7 +145,7 @@ pub fn calls(
         let silence = silences.get(&call.node).copied().unwrap_or(Silence::Late);
         results.push(outcomes.remove(&position).ok_or(silence));
     }
-    Ok(Some(results))
+    results
 }
 
 /// The call with which a built-in agent examines a node for a service that is yet to be created.

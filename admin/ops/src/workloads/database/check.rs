@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin_base::dates::Date;
-use anyhow::Context as _;
 use cib_xml::Doc;
 use crm_api::{Request, Response};
 use crm_fencer::Ready;
@@ -27,8 +26,7 @@ pub(super) fn survey(
     let mut asked = params.to_vec();
     asked.push((cib_model::container::BUNDLE.to_owned(), id.to_owned()));
     let call = |node: &String| inquiry::survey(node, "postgresql", id, asked.clone());
-    let results = inquiry::calls(cluster, &Vec::from_iter(nodes.iter().map(call)))?;
-    let results = results.context("the nodes cannot be checked through this node's daemon")?;
+    let results = inquiry::required_calls(cluster, &Vec::from_iter(nodes.iter().map(call)))?;
 
     let mut surveys = Surveys::new();
     for (node, result) in nodes.iter().zip(results) {
