@@ -209,7 +209,8 @@ fn the_causes_of_resource_faults_are_named_on_every_node() {
     let run = |node: &str, script: &str| drop(cluster.sh(node, script).unwrap());
 
     create(cluster, "app", "process 'command=/bin/sleep 98765'", "node2");
-    let cause = ("resource-failed", "app failed on node2 (/bin/sleep has exited)");
+    let cause =
+        ("resource-failed", "app failed on node2 (/bin/sleep has exited with signal: 9 (SIGKILL))");
     incident(cluster, "node2", "app recovered on node2", cause, || {
         assert_eq!(cluster.signal("node2", "sleep 98765", Signal::SIGKILL).unwrap(), 1);
     });

@@ -235,7 +235,7 @@ fn a_clone_is_restarted_one_instance_after_the_other() {
     // The other instances keep running if one fails to restart.
     cluster.must("node1", "resource update web fail_start_on=node2 --wait=60");
     let failed = cluster.must_fail("node1", "resource restart web-clone --rolling");
-    assert!(failed.contains("stopped at node2") && failed.contains("web_start_0"), "{failed}");
+    assert!(failed.contains("stopped at node2: the start of web on node2 failed"), "{failed}");
     assert_eq!(instances(&cluster, "web-clone").0, ["node1", "node3"]);
 
     cluster.must("node1", "resource create db ocf:systole:stateful --promotable --wait=60");

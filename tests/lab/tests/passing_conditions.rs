@@ -122,6 +122,7 @@ fn a_container_waits_for_its_engine() {
 test -e /run/engine-down && exit 125
 case $1 in
 run) touch /run/web;;
+image) echo null;;
 container) test -e /run/$5 && echo true running 0 0 && exit; echo no such container $5 >&2; exit 125;;
 esac
 END"#;

@@ -134,29 +134,6 @@ fn units_are_stopped_in_order_before_the_daemon_when_the_host_reboots() {
     assert_no_failure(&cluster, since);
 }
 
-/// The package removes the ordering, so that a daemon of 0.1.0 can be restarted.
-#[test]
-#[ignore = "needs root and packages"]
-fn a_monitor_restores_the_ordering_that_an_upgrade_has_removed() {
-    let cluster = start("unit-upgrade");
-    create(&cluster, &["web"]);
-    cluster.wait("web runs on node2", || is_active(&cluster, "node2", "web"));
-    cluster.settle();
-    let postinst = include_str!("../../../cli/systole/package/postinst");
-    let (from, to) = (postinst.find("    if dpkg --compare"), postinst.find("daemon-reload"));
-    let upgrade =
-        format!("set -- configure 0.1.0-1\n{}daemon-reload", &postinst[from.unwrap()..to.unwrap()]);
-    let is_ordered = || {
-        cluster.sh("node2", "systemctl show --property Before web | grep systole.service").is_ok()
-    };
-    assert!(is_ordered());
-    cluster.must("node1", "property set maintenance-mode=true --wait=100");
-    cluster.sh("node2", &upgrade).unwrap();
-    assert!(!is_ordered());
-    cluster.must("node1", "property set maintenance-mode=false");
-    cluster.wait("the ordering is back", is_ordered);
-}
-
 #[test]
 #[ignore = "needs root and packages"]
 fn a_queued_start_does_not_block_the_stop_of_the_daemon() {

@@ -70,6 +70,8 @@ fn a_running_debian_instance_is_adopted() {
 fn a_database_of_the_pgsql_agent_is_adopted_without_a_copy() {
     let mut db = Database::without_database(Database::lab("db-pgsql", 3)).unwrap();
     Postgresql::initialise(&db).unwrap();
+    // The recipe asks for a password, which the writers do not have.
+    on_all(&db, &format!("sed -i '1i {}' /var/lib/postgresql/data/pg_hba.conf", Database::HBA));
     Postgresql::configure(&db, None).unwrap();
     db.until("a standby is synchronous", || {
         db.run("node1", "crm_mon -1 -A | grep -q HS:sync").is_ok()
@@ -149,7 +151,7 @@ fn an_rpm_instance_is_adopted_once_its_unit_is_disabled_and_its_configuration_wo
     let lab = Database::lab("db-rpm", 2).persistent("/var/lib/pgsql");
     let mut db = Database::without_database(lab.persistent("/etc/systemd/system")).unwrap();
     on_all(&db, "install -d -o postgres /var/lib/pgsql /var/lib/pgsql/15");
-    start_plain_server(&db, DATA, "-c work_mem=7MB");
+    start_plain_server(&db, DATA, "-c work_mem=7MB -c listen_addresses=10.77.0.1");
 
     // The rules move to another file, and admit local users only with a password.
     db.must_sql("node1", "alter user postgres password 'secret'");
