@@ -188,8 +188,9 @@ fn a_fault_on_all_nodes_leaves_the_choice_to_the_operator() {
         db.lose_tcp(node, &standbys(&db, node)).unwrap();
     }
     wait_for_report(&db, &primary, "commits are blocked");
+    // The ports count as closed, so it has to be forced.
     db.until("a switchover is offered", || {
-        db.must_sh(&primary, "systole database switchover pg --dry-run || :")
+        db.must_sh(&primary, "systole database switchover pg --dry-run --force || :")
             .contains("would be promoted")
     });
     db.stays(Duration::from_secs(8), "the primary stays", || db.status()["primary"] == primary);
