@@ -132,7 +132,7 @@ fn try_files(
 }
 
 /// The values of the settings that may change. A running server also names those whose files were edited since it
-/// started. One that does not admit the agent is judged by its files.
+/// started. One that does not admit the agent is judged by its files and its command line.
 fn present_settings(
     config: &Config,
     installation: &Installation,
@@ -153,8 +153,15 @@ fn present_settings(
             .collect();
     }
 
+    let mut given = BTreeMap::new();
+    if port.is_some() {
+        given.extend(options(&untrusted::read_text(&data.join(OPTIONS_FILE)).unwrap_or_default()));
+    }
     let read = |name: &&str| {
-        let value = installation.setting(data, &config.base_file(), name).ok()?;
+        let value = match given.get(*name) {
+            Some(value) => value.clone(),
+            None => installation.setting(data, &config.base_file(), name).ok()?,
+        };
         Some((name.to_string(), value))
     };
     names.iter().filter_map(read).collect()
