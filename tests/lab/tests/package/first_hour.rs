@@ -87,7 +87,7 @@ fn setup_names_each_mistake_and_then_succeeds() {
     cluster.sh("node1", "nft delete table inet mistake; test ! -e /etc/corosync/authkey").unwrap();
 
     drop_packets(&cluster, "node2", "input", 5405);
-    fails(&cluster, &right, "nftables seems to block port 5405");
+    fails(&cluster, &right, "nft insert rule inet mistake c udp dport 5405 accept");
     cluster.sh("node1", "! systemctl is-enabled systole").unwrap();
     cluster.sh("node2", "nft delete table inet mistake").unwrap();
 

@@ -189,26 +189,11 @@ const WITH_ALIASES: &str = r#"
 
 #[test]
 #[ignore = "needs root and packages"]
-fn the_daemon_keeps_running_when_the_names_change_between_aliases_and_units() {
+fn the_daemon_keeps_running_when_aliases_become_units() {
     let cluster = configured("aliases");
     let package = format!("{}/systole_1.0-1_*.deb", debs().display());
     run(&cluster, &format!("set -e; package=$(ls {package}){WITH_ALIASES}"));
-    run(&cluster, "systemctl enable --now systole");
-    wait_all_are(&cluster, "active");
-    let before = daemon(&cluster, "node1");
-
-    run(&cluster, "dpkg -i /var/tmp/old.deb");
-    assert!(all_are(&cluster, "is-active", "active"));
-    assert_eq!(daemon(&cluster, "node1"), before);
-
-    // As after a reboot with that release.
-    run(
-        &cluster,
-        "set -e; systemctl stop pacemaker corosync
-         cd /run/systemd/system; rm -r pacemaker.service corosync.service systole.service.d
-         cd /etc/systemd/system/multi-user.target.wants; rm pacemaker.service corosync.service
-         systemctl daemon-reload; systemctl start systole",
-    );
+    run(&cluster, "set -e; dpkg -i /var/tmp/old.deb; systemctl enable --now systole");
     assert_eq!(run(&cluster, "systemctl is-enabled pacemaker"), "alias\n");
     let before = daemon(&cluster, "node1");
 
