@@ -337,8 +337,9 @@ fn a_remote_node_without_the_expected_watchdog_lets_the_cluster_stop_its_resourc
     }
     field.pacemaker("crm_attribute -n stonith-watchdog-timeout -v 10s");
 
-    // Pacemaker checks a remote node's watchdog when a tool connects from there.
-    field.remote("crm_mon -1 || true");
+    // Pacemaker checks a remote node's watchdog when a tool connects from there. The controller of 2.1.5 crashes if it
+    // disconnects during such a check, so this is a tool with a single request.
+    field.remote("cibadmin --query || true");
     field.wait_near("the resource has moved");
     field.cluster.wait("the daemon has ended", || {
         let processes = field.cluster.processes(REMOTE).unwrap();
