@@ -6,7 +6,8 @@ use serde_json::json;
 use tests_lab::{Bmc, Cluster, Lab};
 
 /// It asks for more than the default timeout. Squid, in `services`, also uses that time.
-const SAVING: &str = "[Service]\nExecStart=/bin/sleep 1111\nTimeoutStopSec=40\n";
+const SAVING: &str =
+    "[Service]\nExecStart=/bin/sleep 1111\nTimeoutStopSec=40\nExecStop=/bin/true\n";
 /// It ignores its stop signal, and systemd leaves it running, as it does with MariaDB.
 const SPARED: &str = "[Service]\nExecStart=/bin/sh -c 'trap \"\" TERM; exec sleep 2222'\n\
     TimeoutStopSec=2\nSendSIGKILL=no\n";
