@@ -11,6 +11,8 @@ if [ "$2" = all ]; then
     packages="$packages apache2 haproxy postfix bind9 dnsmasq redis-server mariadb-server samba mosquitto"
     packages="$packages zabbix-server-pgsql postgresql"
     packages="$packages swaks bind9-dnsutils smbclient mosquitto-clients zabbix-agent"
+    # The full run repeats some of the tests on Corosync.
+    packages="$packages corosync"
 fi
 
 # The packages stay in apt's cache, so that a host can install them again.
