@@ -4,6 +4,7 @@ use std::io::Write;
 use std::net::SocketAddr;
 use std::process::{ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, channel};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use admin_base::ssh::{Login, Options};
@@ -114,13 +115,16 @@ pub(super) fn print_token(invitation: &Invitation, nodes: &[&str], minutes: u64)
     outln!("{}", serde_json::json!({ "token": token, "nodes": nodes, "minutes": minutes }));
 }
 
-/// The failures of the commands that ssh has run.
-pub(super) struct Logins(Receiver<String>);
+/// The commands that ssh runs on new hosts.
+pub(super) struct Logins {
+    failures: Receiver<String>,
+    thread: Option<JoinHandle<()>>,
+}
 
 impl Logins {
     /// For an operator who logs in.
     pub(super) fn none() -> Logins {
-        Logins(channel().1)
+        Logins { failures: channel().1, thread: None }
     }
 
     /// Runs a command with the token on these hosts, sequentially because each may prompt for a password.
@@ -135,7 +139,7 @@ impl Logins {
         let token = invitation.token.to_string();
         let (failures, received) = channel();
 
-        std::thread::spawn(move || {
+        let thread = std::thread::spawn(move || {
             for host in hosts {
                 if !log_in(&host, &command, &token, json) {
                     // The setup may have ended.
@@ -143,11 +147,15 @@ impl Logins {
                 }
             }
         });
-        Logins(received)
+        Logins { failures: received, thread: Some(thread) }
+    }
+
+    pub(super) fn are_running(&self) -> bool {
+        self.thread.as_ref().is_some_and(|thread| !thread.is_finished())
     }
 
     pub(super) fn check(&self) -> anyhow::Result<()> {
-        let Ok(failure) = self.0.try_recv() else { return Ok(()) };
+        let Ok(failure) = self.failures.try_recv() else { return Ok(()) };
         let ports = [false, true].map(|is_udp| Port { number: PORT, is_udp });
         bail!("{failure}.{} Correct that, and run the command again", firewall::advice(&ports))
     }

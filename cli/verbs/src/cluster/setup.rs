@@ -406,15 +406,15 @@ fn invite_other_nodes(session: &mut Session, verb: &Setup, config: &Config) -> a
     }
 
     let until = Instant::now() + Duration::from_secs(60 * verb.wait);
-    // When each node received its files.
-    let mut granted_at = BTreeMap::new();
+    // Since when each node that has its files is expected to join.
+    let mut expected_since = BTreeMap::new();
     while !missing.is_empty() {
         if let Some((mut guest, host)) = invitation.wait(Instant::now() + POLL_INTERVAL) {
             let granted = join::admit(&host, config, &missing);
             match join::send_grant(&mut guest, granted, Vec::new()) {
                 Ok(()) => {
                     progress!(json, "{} received its files.", host.name);
-                    granted_at.insert(host.node_name(Some(config)).to_owned(), Instant::now());
+                    expected_since.insert(host.node_name(Some(config)).to_owned(), Instant::now());
                 }
                 Err(error) if verb.ssh => return Err(error),
                 Err(error) => note(json, &format!("{} failed to join: {error:#}", host.name)),
@@ -422,10 +422,17 @@ fn invite_other_nodes(session: &mut Session, verb: &Setup, config: &Config) -> a
         }
         logins.check()?;
 
+        // A slow host may still be checking itself or starting its daemon, and its command reports a failure of that.
+        if logins.are_running() {
+            for since in expected_since.values_mut() {
+                *since = Instant::now();
+            }
+        }
+
         // Report a node that has its files but does not join. Its entry is removed, so it is reported only once.
         let is_late =
             |name: &String, at: &mut Instant| missing.contains(name) && at.elapsed() > JOIN_TIME;
-        if let Some((name, _)) = granted_at.extract_if(.., is_late).next() {
+        if let Some((name, _)) = expected_since.extract_if(.., is_late).next() {
             let text = format!(
                 "{name} has its files, but has not joined. Check that its daemon runs, and that the firewall of this \
                  host accepts UDP port {}.{}",

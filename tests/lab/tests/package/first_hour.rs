@@ -91,6 +91,11 @@ fn setup_names_each_mistake_and_then_succeeds() {
     cluster.sh("node1", "! systemctl is-enabled systole").unwrap();
     cluster.sh("node2", "nft delete table inet mistake").unwrap();
 
+    // A slow start is no mistake, although it takes longer than a running daemon may need to join.
+    let slow_start = "mkdir -p /run/systemd/system/systole.service.d
+        printf '[Service]\\nExecStartPre=/bin/sleep 30\\n' >/run/systemd/system/systole.service.d/slow.conf
+        systemctl daemon-reload";
+    cluster.sh("node2", slow_start).unwrap();
     let (is_done, said) = run(&cluster, &right);
     assert!(is_done && said.contains("Cluster first is ready"), "{said}");
 
