@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::net::UdpSocket;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
@@ -29,6 +30,8 @@ use volume_workload::drbd_config;
 
 /// The value that `record.sh` stores.
 const SECRET: &str = "correct horse";
+/// The file in `/var/lib` that `record.sh` names for its resource `app`, since release 0.7.0.
+const NAMED: &str = "app.conf";
 
 /// The binary is mounted first, because it may itself be below `/var/lib`. The machine's enabled units are
 /// hidden, because with `sbd.service` the daemon would arm the real watchdog.
@@ -122,6 +125,12 @@ impl Node {
             let path = state.join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, bytes).unwrap();
+        }
+        if release.join(NAMED).exists() {
+            // The mode is a part of the revision, and the checkout's depends on the umask.
+            let named = dir.path().join("lib").join(NAMED);
+            fs::copy(release.join(NAMED), &named).unwrap();
+            fs::set_permissions(named, fs::Permissions::from_mode(0o644)).unwrap();
         }
         fs::create_dir_all(run.join("bin")).unwrap();
         fs::write(run.join("bin/systole"), "").unwrap();
@@ -294,6 +303,10 @@ fn continue_from(release: &Path) {
     });
     node.stop();
 
+    // A daemon also starts without its evidence and its digests of compared files, and only warns.
+    let log = read(node.dir.path().join("log"));
+    assert!(!log.contains("ignoring /var/lib/pacemaker"), "a stored file was not understood");
+
     let ring = numbers(&read(node.state.join("ring/ring-state")));
     assert_eq!(ring.len(), 4, "release 0.1.0 reads four numbers");
     assert!(ring[0] > old_ring[0] && ring[1] > old_ring[1], "{old_ring:?}, then {ring:?}");
@@ -316,6 +329,26 @@ fn continue_from(release: &Path) {
     assert_eq!(numbers(&read(node.state.join(STATE.marker))), [u64::from(STATE.version)]);
     let run = node.dir.path().join("run/systole");
     assert_eq!(numbers(&read(run.join(RUN.marker))), [u64::from(RUN.version)]);
+}
+
+#[test]
+fn a_daemon_keeps_the_revision_of_named_files() {
+    let with_files =
+        Vec::from_iter(releases().into_iter().filter(|path| path.join(NAMED).exists()));
+    assert!(!with_files.is_empty(), "no release has recorded {NAMED}");
+
+    for release in with_files {
+        println!("{}", release.display());
+        let mut node = Node::of(&release);
+
+        // A server starts only after its files were compared with the revision.
+        node.start();
+        node.stop();
+
+        let recorded = files(&release.join("pacemaker/systole/files"));
+        assert_eq!(recorded.len(), 1);
+        assert!(files(&node.state.join("systole/files")) == recorded, "the revision was replaced");
+    }
 }
 
 /// A node can be rolled back as long as the format version matches the earlier release.

@@ -125,7 +125,7 @@ mod tests {
     use crate::recovery::backup::Backup;
     use crate::syntax::replace::with_file;
 
-    const RELEASES: [&str; 5] = ["0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"];
+    const RELEASES: [&str; 6] = ["0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"];
 
     fn backup(release: &str, subject: &str) -> Backup {
         let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures");
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn the_preview_names_the_disks_of_volumes() {
-        for release in ["0.3.0", "0.4.0", "0.5.0", "0.6.0"] {
+        for release in ["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"] {
             let (_, expected) = restored(&backup(release, "volume"));
             assert!(expected.contains("expects its data in /dev/"), "{expected}");
         }

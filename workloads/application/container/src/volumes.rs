@@ -352,6 +352,10 @@ mod tests {
             include_str!("../../../../tests/fixtures/0.6.0/application/volume.since"),
             include_str!("../../../../tests/fixtures/0.6.0/application/volume.mark"),
         );
+        assert_used_and_filled(
+            include_str!("../../../../tests/fixtures/0.7.0/application/volume.since"),
+            include_str!("../../../../tests/fixtures/0.7.0/application/volume.mark"),
+        );
     }
 
     fn assert_used_and_filled(since: &str, mark: &str) {

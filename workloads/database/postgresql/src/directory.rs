@@ -406,6 +406,9 @@ mod tests {
             include_str!("../../../../tests/fixtures/0.6.0/cluster/primary-state.json"),
             include_str!("../../../../tests/fixtures/0.6.0/cluster/standby-state.json"),
             include_str!("../../../../tests/fixtures/0.6.0/restore/state.json"),
+            include_str!("../../../../tests/fixtures/0.7.0/cluster/primary-state.json"),
+            include_str!("../../../../tests/fixtures/0.7.0/cluster/standby-state.json"),
+            include_str!("../../../../tests/fixtures/0.7.0/restore/state.json"),
         ] {
             let stored = checksummed::decode(text.as_bytes()).unwrap();
             let marker: Marker = serde_json::from_value(stored.clone()).unwrap();
