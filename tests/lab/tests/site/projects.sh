@@ -2,6 +2,7 @@
 # Usage: projects.sh REGISTRY
 # Writes three Compose projects into /opt: a reverse proxy, and the sites shop and blog, each with a database. All
 # images are BusyBox's web server, which answers "/" with its version, and runs the programs in /www/cgi-bin.
+# Each start writes that page, so it is in a tmpfs: a takeover refuses files in a container's writable layer.
 set -eu
 registry=$1
 umask 022
@@ -29,6 +30,7 @@ services:
     image: $registry/shop:proxy
     restart: always
     ports: ["8080:80"]
+    tmpfs: /www
     volumes: [./routes:/www/cgi-bin:ro, ./certificates:/certificates]
     networks: [edge]
 networks:
@@ -57,12 +59,14 @@ services:
   db:
     image: $registry/shop:db
     restart: always
+    tmpfs: /www
     volumes: ["$2:/data", ./database:/www/cgi-bin:ro]
   web:
     image: $registry/shop:web
     restart: always
     depends_on: [db]
     environment: [GREETING]
+    tmpfs: /www
     volumes: [./routes:/www/cgi-bin:ro]
     networks: {default: , edge: {aliases: [$1-front]}}
 END
