@@ -36,10 +36,11 @@ pub fn check_json(text: &[u8]) -> Result<(), String> {
     check(values, JSON_VALUES_MAX, "JSON values")
 }
 
-/// Checks a text that may contain a whole CIB as XML.
+/// Checks a text that may contain a whole CIB as XML, or any part of one.
 pub fn check_cib(text: &str) -> Result<(), String> {
-    if let Some((configuration, _)) = text.split_once("</configuration>") {
-        check_configuration(configuration.as_bytes())?;
+    match text.split_once("</configuration>") {
+        Some((configuration, _)) => check_configuration(configuration.as_bytes())?,
+        None => check_primitives(text)?,
     }
     check_xml(text.as_bytes(), CIB_ELEMENTS_MAX)
 }
@@ -47,9 +48,12 @@ pub fn check_cib(text: &str) -> Result<(), String> {
 /// Checks a text that may contain a configuration as XML. Applying one makes several copies of it.
 pub fn check_configuration(text: &[u8]) -> Result<(), String> {
     check(text.len(), CONFIGURATION_BYTES_MAX, "bytes of configuration")?;
-    let primitives = String::from_utf8_lossy(text).matches("<primitive").count();
-    check(primitives, PRIMITIVES_MAX, "primitives")?;
+    check_primitives(&String::from_utf8_lossy(text))?;
     check_xml(text, CONFIGURATION_ELEMENTS_MAX)
+}
+
+fn check_primitives(xml: &str) -> Result<(), String> {
+    check(xml.matches("<primitive").count(), PRIMITIVES_MAX, "primitives")
 }
 
 /// Checks a script for `pcs` or `crm`.
@@ -86,6 +90,17 @@ mod tests {
             let script = line.repeat(PRIMITIVES_MAX);
             assert!(check_script(&format!("{script}# {line}")).is_ok());
             assert!(check_script(&format!("{script}{line}")).is_err());
+        }
+    }
+
+    #[test]
+    fn a_fragment_may_have_as_many_primitives_as_a_whole_cib() {
+        let primitives = "<primitive/>".repeat(PRIMITIVES_MAX);
+        for (begin, end) in
+            [("", ""), ("<resources>", "</resources>"), ("<configuration>", "</configuration>")]
+        {
+            assert!(check_cib(&format!("{begin}{primitives}{end}")).is_ok());
+            assert!(check_cib(&format!("{begin}{primitives}<primitive/>{end}")).is_err());
         }
     }
 
