@@ -191,6 +191,11 @@ pub(crate) fn allowed_nodes(view: &Overview, ix: usize) -> BTreeSet<String> {
     allowed
 }
 
+/// For how long the declared check of a primitive may fail before its monitor does.
+pub fn check_patience(def: &ResourceDef) -> Duration {
+    configured_timeout(def, "monitor").unwrap_or(crm_servers::PATIENCE)
+}
+
 pub(crate) fn configured_timeout(def: &ResourceDef, action: &str) -> Option<Duration> {
     let own = def.ops.iter().filter(|op| *op.name == *action && !op.disabled());
     let longest = own.filter_map(|op| text::parse_ms(op.timeout.as_deref()?)).max()?;

@@ -15,8 +15,8 @@ use crm_api::inquiry::Listener;
 use crm_executor::{Operation, Outcome, RunId, Status, code};
 use membership_base::Instant;
 
-pub use self::watch::WARM_UP;
 use self::watch::Watch;
+pub use self::watch::{PATIENCE, WARM_UP};
 use crate::job::{Ask, Job};
 use crate::ports;
 use crate::report::{self, AnswerReport, Answering};

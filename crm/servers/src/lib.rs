@@ -19,7 +19,7 @@ mod server;
 mod tests;
 pub mod tree;
 
-pub use answers::WARM_UP;
+pub use answers::{PATIENCE, WARM_UP};
 pub use files::{Comparisons, Members, Message};
 pub use job::Job;
 pub use machine::{Effect, Input, Servers};

@@ -290,7 +290,7 @@ pub(crate) fn events(cluster: &mut Cluster) -> anyhow::Result<Vec<Event>> {
 
 pub(crate) fn of(events: &[Event], cib: &Doc) -> Vec<Incident> {
     let view = &status::view_of(cib.clone());
-    let services = services::Services::of(view);
+    let services = services::Services::of(cib, view);
     let mut events = clocks::ordered(events);
     for event in &mut events {
         services.mark_replicas(event);

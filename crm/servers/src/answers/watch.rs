@@ -30,7 +30,7 @@ const RECHECK: Duration = Duration::from_secs(10);
 const FIRST_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a declared check may fail, unless the monitor has a timeout. It is the default timeout of an operation.
-const PATIENCE: Duration = Duration::from_secs(20);
+pub const PATIENCE: Duration = Duration::from_secs(20);
 /// systemd's default for a start. An agent's advice is for its own start, which may end long before the first answer.
 pub const WARM_UP: Duration = Duration::from_secs(90);
 /// The most that an overloaded host excuses, as for the built-in agents. A server that spins also looks held up.

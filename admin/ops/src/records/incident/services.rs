@@ -4,7 +4,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cib_model::{Attrs, ResourceKind, RuleInput, base_name, parse_ms};
+use cib_model::{Attrs, ResourceKind, RuleInput, base_name, parse_ms, server_settings};
+use cib_xml::Doc;
+use crm_executor::code;
+use crm_health::servers::check_patience;
 use crm_history::incident::{CRASH_LOOP, Event, Kind, Operation, SERVE};
 use crm_scheduler::overview::{Overview, RscView};
 
@@ -28,10 +31,12 @@ pub(super) struct Services<'a> {
     replica_parts: BTreeSet<&'a str>,
     /// By the id of a cloned primitive, or of a replica's container.
     replicated: BTreeMap<&'a str, Replicated<'a>>,
+    /// The primitives that declare a check.
+    checked: BTreeSet<&'a str>,
 }
 
 impl<'a> Services<'a> {
-    pub(super) fn of(view: &'a Overview) -> Services<'a> {
+    pub(super) fn of(cib: &'a Doc, view: &'a Overview) -> Services<'a> {
         let id_of = |ix: usize| base_name(&view.resources[ix].id);
         let mut primitives = BTreeMap::new();
         let mut replica_parts = BTreeSet::new();
@@ -62,7 +67,10 @@ impl<'a> Services<'a> {
                 replicated.insert(id, Replicated { id, instances });
             }
         }
-        Services { primitives, replica_parts, replicated }
+
+        let mut written = server_settings::written(cib.root());
+        written.retain(|_, own| own.settings().check.is_some());
+        Services { primitives, replica_parts, replicated, checked: written.into_keys().collect() }
     }
 
     /// The clone or bundle that a resource is an instance of.
@@ -118,9 +126,19 @@ impl<'a> Services<'a> {
                 tolerated.saturating_mul(op.interval_ms.saturating_add(timeout_ms))
             }
             _ if op.action == SERVE => UNREACHABLE_MS,
+            _ if self.may_be_failed_check(op) => {
+                u64::try_from(check_patience(&rsc.def).as_millis()).unwrap_or(u64::MAX)
+            }
             _ => 0,
         };
         op.interval_ms.saturating_add(tolerated_ms)
+    }
+
+    /// A server that has exited fails its monitor with another code, and at once.
+    fn may_be_failed_check(&self, op: &Operation) -> bool {
+        let code = op.failure.as_ref().map(|failure| failure.code);
+        self.checked.contains(base_name(&op.resource))
+            && matches!(code, Some(code::ERROR | code::PROMOTED_FAILED))
     }
 
     /// Only their nodes tell the instances of an anonymous clone apart.

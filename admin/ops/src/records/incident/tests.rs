@@ -11,6 +11,8 @@ const CIB: &str = "<cib validate-with='pacemaker-3.9'><configuration><crm_config
     <primitive id='r' class='ocf' provider='pacemaker' type='remote'/>\
     <primitive id='app' class='ocf' provider='systole' type='container'><instance_attributes id='i'>\
     <nvpair id='n' name='health_retries' value='3'/></instance_attributes></primitive>\
+    <primitive id='www' class='systemd' type='nginx'><meta_attributes id='m'>\
+    <nvpair id='c' name='check' value='http://localhost/'/></meta_attributes></primitive>\
     <bundle id='web'><podman image='web' replicas='2'/></bundle></resources><constraints/></configuration>\
     <status/></cib>";
 
@@ -78,7 +80,11 @@ fn incidents(script: &str) -> Vec<Incident> {
                 instance: resource == "db",
                 promoted: resource == "db" && action == "serve",
                 failure: fails.first().map(|word| Failure {
-                    code: if *word == "partly" { PARTLY_SERVED } else { 7 },
+                    code: match *word {
+                        "partly" => PARTLY_SERVED,
+                        "errs" => 1,
+                        _ => 7,
+                    },
                     ..Failure::default()
                 }),
                 ..Operation::default()
@@ -100,6 +106,21 @@ fn one(script: &str) -> Incident {
 fn downtime_ms(incident: &Incident) -> Option<u64> {
     incident.downtime_max_ms?;
     Some(incident.phases.iter().map(|phase| phase.duration_ms).sum())
+}
+
+#[test]
+fn the_downtime_includes_the_time_for_which_a_check_may_fail() {
+    let longest_ms = |resource: &str, how: &str| {
+        let script = format!(
+            "60000 a monitor {resource} a {how}; 60100 a plan; 60500 a stop {resource} a; \
+             61000 a start {resource} a; 61001 a done"
+        );
+        one(&script).downtime_max_ms.unwrap()
+    };
+
+    let without_check = longest_ms("vip", "errs");
+    assert_eq!(longest_ms("www", "errs"), without_check + 20_000);
+    assert_eq!(longest_ms("www", "exits"), without_check);
 }
 
 #[test]
