@@ -112,7 +112,10 @@ fn a_database_fails_over_to_the_standby_whose_port_is_open() {
     assert_eq!(db.wait_redundant(), "node1");
     db.must("node1", "constraint location pg-address prefers node2=50");
     block(&db, "node2", "tcp dport 5432 drop");
-    assert!(said(&db, "check").contains("is closed on node2"));
+    let forecast = said(&db, "check");
+    for text in ["node2 may alone have the latest commits", "is closed on node2"] {
+        assert!(forecast.contains(text), "{forecast}");
+    }
 
     db.power_off("node1").unwrap();
     db.until("node3 is promoted", || {

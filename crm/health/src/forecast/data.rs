@@ -106,10 +106,16 @@ fn succession(
     };
 
     let unreachable = crate::paths::unreachable(&cluster.view, &service.id);
+    let is_any_reachable = successors.iter().any(|node| !unreachable.contains_key(*node));
     for node in successors {
         if let Some(reason) = unreachable.get(node) {
-            let cause = Cause::new(Need::Standby, reason.clone(), see_also);
-            return Effect::Unusable(cause.defect_if(true));
+            if !is_any_reachable {
+                let cause = Cause::new(Need::Standby, reason.clone(), see_also);
+                return Effect::Unusable(cause.defect_if(true));
+            }
+            // The plan prefers another standby, which cannot fetch commits that only this one has.
+            let reason = format!("{node} may alone have the latest commits, and {reason}");
+            return Effect::Unknown(Cause::new(Need::Standby, reason, see_also).defect_if(true));
         }
         if let Some(reason) = &service.members[node].unready {
             let reason = format!("{node} is not ready for the clients: {reason}");
