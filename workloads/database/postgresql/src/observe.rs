@@ -146,7 +146,7 @@ impl Observer {
         let log = Log {
             position,
             received: offset(received).unwrap_or_default(),
-            oldest: wal.oldest_offset(&history),
+            oldest: wal.oldest_offset(&history, end),
             history,
             needs: offset(redo).unwrap_or_default(),
         };

@@ -116,18 +116,27 @@ impl Wal {
         (position, self.history(position.timeline))
     }
 
-    /// The oldest offset from which a server with this history can stream without a gap.
+    /// The number of the first segment after the last gap before `end`. A file that was deleted by hand leaves one.
+    fn first_unbroken_segment(&self, end: u64) -> u64 {
+        let mut first = end / self.segment_bytes;
+        while first > 0 && self.timelines_at((first - 1) * self.segment_bytes).next().is_some() {
+            first -= 1;
+        }
+        first
+    }
+
+    /// The oldest offset from which a server with this history can stream up to `end` without a gap.
     ///
     /// It sends the end of a timeline from the first segment of the next one. If that timeline has also ended
     /// in this segment, a server with `archive_mode` has renamed the file to `.partial` at its promotion.
-    pub(super) fn oldest_offset(&self, history: &History) -> u64 {
-        let mut oldest = self.segments.first().map_or(0, |(number, _)| number * self.segment_bytes);
+    pub(super) fn oldest_offset(&self, history: &History, end: u64) -> u64 {
+        let mut oldest = self.first_unbroken_segment(end) * self.segment_bytes;
 
         let ends = history.ancestors();
-        for (end, next) in ends.iter().zip(ends.iter().skip(1)) {
-            let has_file = self.timelines_at(end.offset).any(|timeline| timeline == next.timeline);
-            if !has_file && !end.offset.is_multiple_of(self.segment_bytes) {
-                oldest = oldest.max(end.offset);
+        for (fork, next) in ends.iter().zip(ends.iter().skip(1)) {
+            let has_file = self.timelines_at(fork.offset).any(|timeline| timeline == next.timeline);
+            if !has_file && !fork.offset.is_multiple_of(self.segment_bytes) {
+                oldest = oldest.max(fork.offset);
             }
         }
         oldest
@@ -291,11 +300,25 @@ mod tests {
         let history = History::new(ends.to_vec());
         let oldest = |middle: &str| {
             let data = data(&["000000010000000100000003", middle, "000000030000000100000003"]);
-            Wal::list(data.path(), SEGMENT).unwrap().oldest_offset(&history)
+            Wal::list(data.path(), SEGMENT).unwrap().oldest_offset(&history, 0x1_0300_0300)
         };
 
         assert_eq!(oldest("000000020000000100000003"), 0x1_0300_0000);
         assert_eq!(oldest("000000020000000100000003.partial"), 0x1_0300_0100);
+    }
+
+    #[test]
+    fn a_missing_segment_hides_the_wal_before_it() {
+        let oldest = |numbers: &[u8], end: u64| {
+            let names = Vec::from_iter(numbers.iter().map(|n| format!("0000000100000001{n:08X}")));
+            let data = data(&Vec::from_iter(names.iter().map(String::as_str)));
+            Wal::list(data.path(), SEGMENT).unwrap().oldest_offset(&History::default(), end)
+        };
+
+        assert_eq!(oldest(&[3, 4, 5, 6], 0x1_0600_0100), 0x1_0300_0000);
+        assert_eq!(oldest(&[3, 5, 6], 0x1_0600_0100), 0x1_0500_0000);
+        // Neither the segment that is about to be written nor a recycled one counts.
+        assert_eq!(oldest(&[3, 4, 5, 8], 0x1_0600_0000), 0x1_0300_0000);
     }
 
     #[test]
