@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tests_lab::{ServerOptions, Servers, UNPACKED};
+use tests_lab::{BMC_PASSWORD, ServerOptions, Servers, UNPACKED};
 
 use super::client::{Client, ledger_resource, write_to_any_node};
 use super::{fail_over, home_of, start};
@@ -58,9 +58,11 @@ fn wait_ready(servers: &Servers) {
 fn change_to_pacemaker(servers: &Servers) {
     wait_ready(servers);
     // Not every build of Pacemaker has secret parameters.
-    let save = "for part in resources constraints op_defaults; do cibadmin -Q -o $part >/root/$part.xml; done
-        sed -i s,lrm://,TheSecretOfThisTest, /root/resources.xml";
-    servers.run("node1", save);
+    let save = format!(
+        "for part in resources constraints op_defaults; do cibadmin -Q -o $part >/root/$part.xml; done
+        sed -i '/name=.password. /s,lrm://,{BMC_PASSWORD},; s,lrm://,TheSecretOfThisTest,' /root/resources.xml"
+    );
+    servers.run("node1", &save);
     servers.run("node1", "systole resource disable data-disk-clone --wait=500");
 
     let install = include_str!("../../guests/pacemaker.sh");
