@@ -54,7 +54,7 @@ struct DeviceProspect {
     details: DeviceDetails,
 }
 
-/// The fields of a [`DeviceProspect`] that its own encoding lacks.
+/// The fields of a `DeviceProspect` that its own encoding lacks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeviceDetails {
     kind: DeviceKind,
