@@ -276,6 +276,16 @@ impl Server {
         self.ask("POST", path, content_type, body)
     }
 
+    /// Submits a previewed form. If the action takes long, this waits on its result page, as a browser does.
+    fn confirm(&self, path: &str, content_type: &str, confirmation: &str) -> (u16, String) {
+        let result_page = format!("/actions/{confirmation}");
+        let mut response = self.post(path, content_type, &format!("confirmation={confirmation}"));
+        while response.0 == 202 || response.1.contains(&format!("location: {result_page}")) {
+            response = self.ask("GET", &result_page, content_type, "");
+        }
+        response
+    }
+
     fn ask(&self, method: &str, path: &str, content_type: &str, body: &str) -> (u16, String) {
         let mut stream = TcpStream::connect(&self.address).unwrap();
         let request = format!(
@@ -341,9 +351,7 @@ fn standby(front_end: FrontEnd, daemon: &Daemon, server: Option<&Server>, node: 
                 .split_once("name=\"confirmation\" value=\"")
                 .and_then(|(_, rest)| rest.split_once('"'))
             {
-                Some((confirmation, _)) => {
-                    server.unwrap().post(&path, kind, &format!("confirmation={confirmation}"))
-                }
+                Some((confirmation, _)) => server.unwrap().confirm(&path, kind, confirmation),
                 None => preview,
             }
         }
