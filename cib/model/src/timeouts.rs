@@ -128,6 +128,13 @@ impl Declared {
         (!words.is_empty()).then(|| words.join(" "))
     }
 
+    /// Fallback for 0.6.0: the same, but monitors have the default.
+    pub fn without_monitor(&self) -> Declared {
+        let mut others = self.clone();
+        others.0.remove("monitor");
+        others
+    }
+
     fn add(&mut self, action: &str, text: &str) {
         let Some(action) = ACTIONS.into_iter().find(|known| *known == action) else { return };
         let Some(need) = Need::parse(text) else { return };
@@ -215,6 +222,7 @@ mod tests {
             </actions></resource-agent>";
         let declared = Declared::from_metadata(&AgentMetadata::parse(text).unwrap());
         assert_eq!(declared.encode().as_deref(), Some("monitor=60000ms stop=120000ms"));
+        assert_eq!(declared.without_monitor().encode().as_deref(), Some("stop=120000ms"));
         assert_eq!(Declared::default().encode(), None);
     }
 }

@@ -842,6 +842,7 @@ impl Node {
         let newcomers =
             self.names_of(self.view.members.iter().filter(|id| !transitional.contains(id)));
         self.pass_view_to_attributes(now, &previous, &members, &newcomers);
+        self.adapt_timeouts_to_view(&previous);
         self.report_failed_disks(&newcomers);
         self.pass_view_to_servers(now, &newcomers);
         self.pass_view_to_paths(now);

@@ -13,6 +13,7 @@ mod removal;
 mod requests;
 mod rules;
 mod secrets;
+mod timeouts;
 mod unconfirmed;
 mod voting;
 mod watchdogs;

@@ -41,6 +41,8 @@ features! {
     EVIDENCE since 18;
     /// Fallback for 0.6.0: the files of services are neither compared nor copied, and `resource reload` is refused.
     SERVICE_FILES since 18;
+    /// Fallback for 0.6.0: nodes publish no timeouts of monitors, which therefore keep the default.
+    MONITOR_TIMEOUTS since 18;
 }
 
 /// An inclusive range of supported protocol versions.

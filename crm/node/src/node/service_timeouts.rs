@@ -11,14 +11,14 @@ use cib_model::timeouts::{ATTRIBUTE, Declared, agent_types};
 use crm_attributes::{Change, Update, Written};
 use crm_controller::CibChange;
 use crm_executor::{Agent, Input};
-use membership_base::Instant;
 use membership_base::mutant::{Mutant, mutant};
+use membership_base::{Feature, Instant, View};
 
 use super::Node;
 use crate::{Message, cib};
 
-/// The value that each attribute should have, by node and agent.
-pub(super) type DeclaredTimeouts = BTreeMap<(String, Agent), String>;
+/// What each agent declares, by node and agent.
+pub(super) type DeclaredTimeouts = BTreeMap<(String, Agent), Declared>;
 
 fn attribute(agent: &Agent) -> String {
     format!("{ATTRIBUTE}{agent}")
@@ -29,13 +29,15 @@ impl Node {
     pub(super) fn note_metadata(&mut self, now: Instant, node: &str, agent: Agent, text: String) {
         let metadata = AgentMetadata::parse(&text).ok();
         let key = (node.to_owned(), agent.clone());
-        match metadata.and_then(|metadata| Declared::from_metadata(&metadata).encode()) {
-            Some(value) => self.declared_timeouts.insert(key, value),
-            None => self.declared_timeouts.remove(&key),
-        };
+        let declared = metadata.map(|metadata| Declared::from_metadata(&metadata));
+        let declared = declared.unwrap_or_default();
 
-        let value = self.declared_timeouts.get(&(node.to_owned(), agent.clone())).cloned();
-        self.publish_timeouts(node, &agent, value);
+        self.publish_timeouts(node, &agent, self.attribute_value(&declared));
+        if declared == Declared::default() {
+            self.declared_timeouts.remove(&key);
+        } else {
+            self.declared_timeouts.insert(key, declared);
+        }
 
         // The metadata of a unit has nothing but timeouts.
         if !agent.may_be_unit() {
@@ -47,8 +49,32 @@ impl Node {
     pub(super) fn renew_timeouts(&mut self, remote: Option<&str>, input: &Input) {
         let Input::Execute(operation) = input else { return };
         let key = (remote.unwrap_or(self.name()).to_owned(), operation.agent.clone());
-        if let Some(value) = self.declared_timeouts.get(&key).cloned() {
-            self.publish_timeouts(&key.0, &key.1, Some(value));
+        if let Some(declared) = self.declared_timeouts.get(&key) {
+            self.publish_timeouts(&key.0, &key.1, self.attribute_value(declared));
+        }
+    }
+
+    /// Call with each new view. Adds or removes the monitors' timeouts in the attributes that exist.
+    pub(super) fn adapt_timeouts_to_view(&mut self, previous: &View) {
+        let feature = Feature::MONITOR_TIMEOUTS;
+        if previous.supports(feature) == self.view.supports(feature) {
+            return;
+        }
+
+        for ((node, agent), declared) in self.declared_timeouts.clone() {
+            if self.attributes.get(&node, &attribute(&agent)).is_some() {
+                self.publish_timeouts(&node, &agent, self.attribute_value(&declared));
+            }
+        }
+    }
+
+    /// A monitor's timeout is part of its digest. If the DC and a tool of another release disagreed about it, the tool
+    /// would wait without end for the monitor to be rescheduled.
+    fn attribute_value(&self, declared: &Declared) -> Option<String> {
+        if self.view.supports(Feature::MONITOR_TIMEOUTS) {
+            declared.encode()
+        } else {
+            declared.without_monitor().encode()
         }
     }
 

@@ -24,6 +24,9 @@ services:
 const QUEUE_UNIT: &str =
     "[Service]\nExecStart=/bin/sleep 1111\n[Install]\nWantedBy=multi-user.target\n";
 
+/// The tool makes a plan of its own, so it ends only if its release agrees with the DC's. A failover takes far less.
+const SETTLE: &str = "crm_resource --wait --timeout 90s";
+
 /// The packaged units run whichever program is installed.
 fn lab(earlier: &Path, tools: &Path) -> LabBuilder {
     let drop_in = |hosts: &str, verb: &str| {
@@ -177,13 +180,14 @@ fn a_container_of_an_earlier_version_keeps_running_and_keeps_its_image() {
         let current = current.display();
         db.must_sh(node, &format!("ln -sfn {current} {PROGRAM}; systemctl restart systole"));
         db.wait_formed();
-        db.must_sh(node, "crm_resource --wait");
+        db.must_sh(node, SETTLE);
         assert_eq!(container(db), Some((host.clone(), original.clone())), "after {node}");
         assert_eq!(nodes_with_queue(db), 1, "after {node}");
     };
     for node in db.nodes().iter().filter(|node| **node != host) {
         upgrade(node);
         db.wait_redundant();
+        db.must_sh(&host, SETTLE);
 
         let refusal = db.must_fail(node, "drill --yes");
         assert!(refusal.contains("finish the upgrade first"), "{refusal}");
@@ -192,7 +196,7 @@ fn a_container_of_an_earlier_version_keeps_running_and_keeps_its_image() {
     db.must(&host, "property set maintenance-mode=true");
     upgrade(&host);
     db.must(&host, "property set maintenance-mode=false");
-    db.must_sh(&host, "crm_resource --wait");
+    db.must_sh(&host, SETTLE);
     let primary = db.wait_redundant();
     assert_eq!(container(db), Some((host.clone(), original.clone())));
     assert_eq!(db.lost(&primary).unwrap(), [0; 0]);
@@ -205,6 +209,7 @@ fn a_container_of_an_earlier_version_keeps_running_and_keeps_its_image() {
         db.must_sh(node, "systemctl start queue");
     }
     assert_eq!(nodes_with_queue(db), 1);
+    db.wait_says(&host, "resource show queue", "monitor interval=5s timeout=100s");
 
     db.must(&host, "app restart shop");
     groups.note(db);
