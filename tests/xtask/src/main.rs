@@ -46,7 +46,7 @@ usage: cargo xtask COMMAND
   test --release-run      what a release must pass on its own commit, in two hours; needs a clean tree
       --resume            leaves out the tests that have passed on this commit
       --list              lists its tests, with their durations and results
-  test --full [NAME]...   all tests, or these shards and groups, against the release build
+  test --full [NAME]...   all tests, or these shards, groups and single tests, against the release build
       --resume            leaves out the tests that have passed, on whichever commit
       --test-build        tests the build of the gate instead
       --list              lists the shards and groups with the commit and age of their results, or a NAME's tests

@@ -95,7 +95,7 @@ impl Plan {
         self.jobs.iter().filter(|job| self.is_in_shard(job, shard)).collect()
     }
 
-    /// The jobs of these shards and groups, each once. A group has all its tests, also those of the release run.
+    /// The jobs of these shards, groups and tests, each once. A group also has its tests of the release run.
     pub(super) fn select(&self, names: &[&str]) -> anyhow::Result<Vec<&Job>> {
         if names.is_empty() {
             return Ok(self.all());
@@ -104,8 +104,14 @@ impl Plan {
         let mut known = vec![GATE];
         known.extend(SHARDS.iter().map(|shard| shard.name));
         known.extend(GROUPS.iter().map(|group| group.name));
-        if let Some(unknown) = names.iter().find(|name| !known.contains(name)) {
-            bail!("there is no shard or group '{unknown}'; the names are {}", known.join(", "));
+        for name in names {
+            let is_test = self.jobs.iter().any(|job| job.id() == *name);
+            if !is_test && !known.contains(name) {
+                let known = known.join(", ");
+                bail!(
+                    "there is no test, shard or group '{name}'; the shards and groups are {known}"
+                );
+            }
         }
 
         let is_selected = |job: &&Job| names.iter().any(|name| self.is_in(job, name));
@@ -118,7 +124,7 @@ impl Plan {
         }
         match SHARDS.iter().find(|shard| shard.name == name) {
             Some(shard) => self.is_in_shard(job, shard),
-            None => job.group.name == name,
+            None => job.group.name == name || job.id() == name,
         }
     }
 
@@ -190,6 +196,13 @@ mod tests {
 
         let overlapping = ids(&plan.select(&["gate", "database"]).unwrap());
         assert_eq!(overlapping.iter().filter(|id| *id == of_gate).count(), 1);
+    }
+
+    #[test]
+    fn a_single_test_is_selected_by_its_name() {
+        let plan = Plan::read().unwrap();
+        let name = "readme::its_commands_work";
+        assert_eq!(ids(&plan.select(&[name]).unwrap()), [name]);
     }
 
     #[test]
