@@ -15,7 +15,7 @@ fn published_with(cluster: &mut Cluster, version: u8) -> String {
 
     let mut elements = cluster.cib(3).descendants();
     let pair = elements.find(|pair| pair.attr("name") == Some("#timeouts-ocf:test:slow"));
-    pair.and_then(|pair| pair.attr("value")).unwrap().to_owned()
+    pair.and_then(|pair| pair.attr("value")).expect("the timeouts are published").to_owned()
 }
 
 #[test]
